@@ -52,14 +52,15 @@ pub(crate) struct Links {
 #[derive(Debug, Default)]
 struct State {
     links: BTreeMap<String, Arc<Link>>,
-    /// Topics that were promoted or failed over since this process started, by link and name.
+    /// The mirror topics that were promoted or failed over since this process started, by cluster
+    /// link name and topic name.
     failovers: BTreeMap<(String, TopicName), Failover>,
 }
 
-/// The promotion or failover of one topic.
+/// The timing of one mirror topic's promotion or failover, which made it a writable topic.
 #[derive(Clone, Copy, Debug)]
 struct Failover {
-    /// When the topic became writable.
+    /// The time at which the former mirror topic became writable.
     at: Monotonic,
     /// The time from the source cluster's last response until the topic became writable here.
     downtime: Duration,
@@ -92,7 +93,7 @@ impl Links {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies a metadata change: starts, stops and wakes links.
+    /// Starts, stops and wakes this broker's cluster links according to a metadata update.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         let LoadedDelta { before, after, delta } = loaded;
         let mut state = self.state();
@@ -235,7 +236,8 @@ impl Links {
         }
     }
 
-    /// The topics that were promoted or failed over since this process started.
+    /// Returns the downtime of each mirror topic that was promoted or failed over since this
+    /// process started.
     pub(crate) fn failover_stats(&self) -> Vec<FailoverStats> {
         let state = self.state();
         let failovers = state.failovers.iter().map(|((link, topic), failover)| FailoverStats {
@@ -253,7 +255,8 @@ impl Links {
     }
 }
 
-/// Whether a partition of `__consumer_offsets` has a new leader epoch.
+/// Whether a metadata update gives any partition of `__consumer_offsets` a new leader epoch, so
+/// that group coordinators may have moved.
 fn moves_coordinators(loaded: &LoadedDelta) -> bool {
     let LoadedDelta { before, after, delta } = loaded;
     let Some(offsets) = after.topic(&TopicName::new(OFFSETS_TOPIC)) else { return false };
@@ -266,8 +269,9 @@ fn moves_coordinators(loaded: &LoadedDelta) -> bool {
     })
 }
 
-/// Whether a metadata update affects cluster links: a mirror topic's config or partitions changed,
-/// or a broker changed, so that another broker may now be the one that syncs topics.
+/// Whether a metadata update affects cluster links. It does if a mirror topic's config or
+/// partitions changed. It also does if any broker changed, because a different broker may then be
+/// responsible for syncing the links' topics.
 fn concerns_mirrors(loaded: &LoadedDelta) -> bool {
     let LoadedDelta { before, after, delta } = loaded;
     let is_mirror = |image: &ClusterImage, topic: &ConfigResource| {

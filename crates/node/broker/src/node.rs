@@ -46,16 +46,17 @@ use wiring::{Base, Components, Coordinators, DataPlane, Membership};
 /// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
-/// How long a stopping quorum leader waits for a successor.
+/// How long a node that leads the metadata quorum waits during shutdown for another node to take
+/// over.
 const HAND_OVER_MAX: Duration = Duration::from_millis(500);
 
-/// A node could not be started.
+/// The reason why a node could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration is not valid.
+    /// The node cannot start because its configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The log directories cannot be used.
+    /// The node cannot start because its log directories cannot be used.
     #[error(transparent)]
     Logs(#[from] LogsError),
     /// A listener could not be bound.
@@ -64,7 +65,7 @@ pub enum StartError {
     /// The TLS or SASL configuration is invalid.
     #[error(transparent)]
     Protection(#[from] InvalidSecurityConfig),
-    /// The metadata cannot be loaded.
+    /// The node cannot start because the cluster metadata cannot be loaded from the metadata log.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
     /// A component panicked during startup.
@@ -72,7 +73,8 @@ pub enum StartError {
     Failed(&'static str),
 }
 
-/// A running node. Its components refer to each other, never to the node.
+/// A running Keld node: a broker, a controller or both. Its components hold references to each
+/// other, but never to the node.
 pub struct Node {
     pub(crate) node_context: Arc<NodeContext>,
     writer: NodeContextWriter,
@@ -109,8 +111,8 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the log directories, starts the roles and binds the listeners. Client connections wait
-    /// until the node has caught up with the metadata.
+    /// Starts a node: opens the log directories, starts its broker and controller roles and binds
+    /// the listeners. Client connections wait until the node has caught up with the metadata.
     pub async fn start(properties: Properties, env: Env) -> Result<Arc<Self>, StartError> {
         let layers = BrokerLayers::new(properties);
         let config = Arc::new(layers.node_config()?);
@@ -139,7 +141,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Creates the components, each after those that it uses.
+    /// Builds a node by creating its components in dependency order.
     fn compose(writer: NodeContextWriter, logs: Arc<LogDirectories>) -> Self {
         let base = Base::new(writer);
         let data_plane = DataPlane::new(&base, logs);
@@ -184,8 +186,9 @@ impl Node {
         }
     }
 
-    /// Loads and publishes the metadata and starts the quorum. A sole voter is registered and leads
-    /// its partitions when this returns. Any other node joins its quorum later.
+    /// Loads the cluster metadata, applies it to the node and starts the metadata quorum. If this
+    /// node is the only voter, it is registered and leads its partitions when this returns. Any
+    /// other node joins its quorum later.
     async fn start_quorum(&self) -> Result<(), QuorumError> {
         let node_context = &self.node_context;
         let directory = self.logs.metadata_directory().ok_or(QuorumError::Stopped)?;
@@ -281,8 +284,8 @@ impl Node {
         self.logs.release();
     }
 
-    /// Sets the validator for topics with `keld.schema.validation`. Until then, their producers get
-    /// a retriable error.
+    /// Sets the schema registry that validates records for topics with `keld.schema.validation`.
+    /// Until this is called, producers to those topics get a retriable error.
     pub fn set_schema_provider(&self, schemas: Arc<dyn SchemaProvider>) {
         self.schemas.set_provider(schemas);
     }
@@ -292,7 +295,7 @@ impl Node {
         self.dispatch.audit.clone()
     }
 
-    /// Completes with the reason of a fatal error. The process should then exit.
+    /// Waits until the node has a fatal error and returns the reason. The process should then exit.
     pub async fn failed(&self) -> String {
         let (mut own, mut quorum) = (self.failure.watch(), self.quorum.failure());
         let own =
@@ -317,17 +320,17 @@ impl Node {
         self.listeners.stats()
     }
 
-    /// The configuration now, dynamic options included.
+    /// Returns the node's current configuration, including dynamic configs.
     pub fn config(&self) -> Arc<NodeConfig> {
         self.node_context.config()
     }
 
-    /// The cluster id.
+    /// The id of the cluster that this node belongs to.
     pub fn cluster_id(&self) -> &ClusterId {
         &self.node_context.cluster_id
     }
 
-    /// The cluster's state, as requests see it.
+    /// Returns the snapshot of the cluster metadata that request handlers currently see.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.node_context.image()
     }

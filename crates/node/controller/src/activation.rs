@@ -56,7 +56,8 @@ impl Controller {
         Decision::new(records, Reply::Done)
     }
 
-    /// Builds the record that sets a cluster-wide `min.insync.replicas`, which ELR requires.
+    /// Builds the metadata record that sets a cluster-wide `min.insync.replicas`, which eligible
+    /// leader replicas (ELR, KIP-966) require.
     pub(crate) fn cluster_min_isr_record(&self) -> VersionedRecord {
         let min_isr = self
             .layers

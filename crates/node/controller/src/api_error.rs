@@ -25,12 +25,12 @@ impl ApiError {
         Self { code, message: None }
     }
 
-    /// The message as a protocol string.
+    /// Returns the error message as the string type of the Kafka protocol, if there is a message.
     pub fn wire_message(&self) -> Option<Str> {
         self.message.as_deref().map(Str::from)
     }
 
-    /// Converts a configuration error.
+    /// Converts a config validation error to the Kafka error code and message for a response.
     pub(crate) fn config(error: &ConfigError) -> Self {
         let code = match error {
             ConfigError::InvalidRequest(_) => ErrorCode::INVALID_REQUEST,

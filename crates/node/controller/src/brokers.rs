@@ -20,7 +20,8 @@ use std::sync::Arc;
 type Records<T> = Result<(Vec<VersionedRecord>, T), ApiError>;
 
 impl Controller {
-    /// Looks up a broker's registration and checks its epoch.
+    /// Looks up a broker's registration in the cluster metadata, and fails unless it has the given
+    /// broker epoch.
     pub(crate) fn registered(
         image: &ClusterImage,
         broker: BrokerRef,

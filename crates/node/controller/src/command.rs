@@ -16,7 +16,7 @@ use std::time::Duration;
 pub struct BrokerRef {
     /// The broker's node ID.
     pub id: BrokerId,
-    /// The broker epoch.
+    /// The broker epoch, which identifies one registration of the broker.
     pub epoch: BrokerEpoch,
 }
 
@@ -32,25 +32,26 @@ pub enum TokenCommand {
         requester: Principal,
         /// Principals other than the owner that may renew or expire the token.
         renewers: Vec<Principal>,
-        /// The token's maximum lifetime, including renewals.
+        /// The delegation token's maximum lifetime in milliseconds, including renewals.
         lifetime_ms: i64,
     },
     /// Extends a delegation token's expiry time (RenewDelegationToken).
     Renew {
-        /// The token's HMAC.
+        /// The HMAC that identifies the delegation token to renew.
         secret: Bytes,
         /// The principal that sent the request.
         requester: Principal,
-        /// Time from now until the token expires.
+        /// The time from now until the renewed delegation token expires, in milliseconds.
         period_ms: i64,
     },
     /// Changes a delegation token's expiry time, or removes the token (ExpireDelegationToken).
     Expire {
-        /// The token's HMAC.
+        /// The HMAC that identifies the delegation token to expire.
         secret: Bytes,
         /// The principal that sent the request.
         requester: Principal,
-        /// Time from now until the token expires. A negative value removes it immediately.
+        /// The time from now until the delegation token expires, in milliseconds. A negative value
+        /// removes the token immediately.
         period_ms: i64,
     },
 }
@@ -89,7 +90,7 @@ pub enum Command {
     Activate {
         /// The initial records of a new cluster.
         bootstrap: Vec<VersionedRecord>,
-        /// Whether the log ends inside a metadata transaction.
+        /// Whether the metadata log ends inside an unfinished metadata transaction.
         in_transaction: bool,
     },
     /// Creates the topics of a CreateTopics request.
@@ -100,7 +101,8 @@ pub enum Command {
     CreatePartitions(wire::CreatePartitionsRequest),
     /// Replaces all configs of each resource in an AlterConfigs request.
     AlterConfigs(wire::AlterConfigsRequest),
-    /// AlterConfigs from a principal that may not change cluster links or mirrors.
+    /// Replaces configs like `AlterConfigs`, for a principal that may not change cluster links or
+    /// mirror topics. The command fails if it would change one.
     AlterConfigsExceptLinks(wire::AlterConfigsRequest),
     /// Changes individual configs of each resource in an IncrementalAlterConfigs request.
     IncrementalAlterConfigs(wire::IncrementalAlterConfigsRequest),
@@ -128,11 +130,12 @@ pub enum Command {
     /// Handles a BrokerHeartbeat request, which renews the broker's session and may fence, unfence
     /// or shut down the broker.
     Heartbeat(wire::BrokerHeartbeatRequest),
-    /// A broker's heartbeat connection broke, or this controller has had no heartbeat from it yet.
-    /// The node may now probe the broker's listener.
+    /// Tells the controller that a broker's heartbeat connection broke, or that no heartbeat from
+    /// the broker has arrived yet. This node may then test whether the broker is alive by
+    /// connecting to its listener.
     BrokerDisconnected(BrokerRef),
-    /// A probe found the broker's process dead. Its session expires unless a heartbeat arrived
-    /// meanwhile.
+    /// Tells the controller that a connection probe found a broker's process dead. The broker's
+    /// session expires, unless a heartbeat has arrived in the meantime.
     BrokerGone(BrokerRef),
     /// Applies the ISR changes that a partition leader proposes in an AlterPartition request. The
     /// second field is the request's version.
@@ -143,7 +146,8 @@ pub enum Command {
     AlterPartitionReassignments(wire::AlterPartitionReassignmentsRequest),
     /// Lists the ongoing partition reassignments, for a ListPartitionReassignments request.
     ListPartitionReassignments(wire::ListPartitionReassignmentsRequest),
-    /// Runs periodic work that is due. The reply gives the time until the next tick.
+    /// Runs the controller's periodic work that is due, such as expiring broker sessions. The reply
+    /// gives the time until the next `Tick`.
     Tick,
     /// Unfences a registered broker and sets its cordoned directories, if known.
     UnfenceBroker(BrokerRef, Option<Vec<DirectoryId>>),
@@ -158,7 +162,7 @@ pub enum Command {
     AssignReplicasToDirs(wire::AssignReplicasToDirsRequest),
     /// Allocates a block of 1,000 producer IDs to a broker.
     AllocateProducerIds(BrokerRef),
-    /// Appends a `NoOpRecord`.
+    /// Appends a `NoOpRecord` to the metadata log, which changes no metadata.
     NoOp,
 }
 
@@ -167,11 +171,12 @@ pub enum Command {
 pub struct ProducerIdBlock {
     /// The first producer ID of the block.
     pub first: ProducerId,
-    /// The number of IDs in the block.
+    /// The number of producer IDs in the allocated block.
     pub count: i32,
 }
 
-/// The result of a command. Valid only once the command's records are committed.
+/// The result of a controller command. It is valid only once the command's metadata records are
+/// committed.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
     /// The command succeeded and has no result.
@@ -222,9 +227,10 @@ pub enum Reply {
 
 /// The log position, clocks and randomness that the controller needs to run a command.
 pub struct DecideContext<'a> {
-    /// The log offset that the command's first record will get.
+    /// The offset in the metadata log that the controller command's first record will get.
     pub next_offset: Offset,
-    /// `kraft.version` according to the log's control records.
+    /// The current level of the `kraft.version` feature, according to the metadata log's control
+    /// records.
     pub kraft_version: i16,
     /// The current monotonic time, with an arbitrary origin.
     pub now: Duration,
@@ -249,9 +255,9 @@ impl fmt::Debug for DecideContext<'_> {
 /// earlier commands are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Decision {
-    /// The records to append, in order.
+    /// The records to append to the metadata log, in order.
     pub records: Vec<VersionedRecord>,
-    /// The reply to the command.
+    /// The reply to the controller command, which is sent once its metadata records are committed.
     pub reply: Reply,
     /// The `kraft.version` to upgrade to, if any. The Raft quorum writes the new version and the
     /// voter set as control records before `records`.

@@ -148,7 +148,8 @@ impl Controller {
         id == self.node_id || image.brokers.contains_key(&id) || image.controllers.contains_key(&id)
     }
 
-    /// Validates a resource whose configs are stored in the metadata.
+    /// Converts a request's resource type and name to a `ConfigResource`, and validates that the
+    /// cluster metadata can store configs for it.
     fn checked_resource(
         &self,
         image: &ClusterImage,
@@ -248,7 +249,8 @@ impl Controller {
             .map_err(|error| invalid_request(error.to_string()))
     }
 
-    /// Validates incremental `operations` and returns their config records.
+    /// Validates the IncrementalAlterConfigs `operations` on one resource and returns the metadata
+    /// records that apply them.
     pub(crate) fn config_changes(
         &self,
         image: &ClusterImage,
@@ -417,9 +419,9 @@ pub fn validate_node_change(
         .map_err(|error| invalid_request(error.to_string()))
 }
 
-/// Returns a topic's new configs, `all`, without the unrecognized ones that it already had in
-/// `existing`, such as configs that Kafka 4.0 removed. Those have no effect and must not block
-/// other changes.
+/// Filters a topic's new configs, `all`, by removing the unrecognized ones that the topic already
+/// had in `existing`. Examples are configs that Kafka 4.0 removed. They have no effect and must not
+/// block other changes.
 fn without_leftovers(existing: &ConfigMap, all: &ConfigMap) -> ConfigMap {
     let mut options = all.clone();
     options.retain(|name, value| {
@@ -428,7 +430,8 @@ fn without_leftovers(existing: &ConfigMap, all: &ConfigMap) -> ConfigMap {
     options
 }
 
-/// A broker resource's `options` after `operations`.
+/// Applies IncrementalAlterConfigs `operations` to a broker's dynamic configs, `options`, and
+/// returns the result.
 fn changed_broker_options(
     resource: &ConfigResource,
     mut options: ConfigMap,
@@ -604,7 +607,8 @@ fn record(resource: &ConfigResource, name: &str, value: Option<String>) -> Versi
     MetadataRecord::from(record).at(0)
 }
 
-/// Builds a `ClearElrRecord` for each change of `min.insync.replicas`, which invalidates the ELR.
+/// Builds a `ClearElrRecord` for each change of `min.insync.replicas`, because such a change
+/// invalidates the eligible leader replicas (ELR).
 pub(crate) fn clear_elr_records(
     image: &ClusterImage,
     records: &[VersionedRecord],

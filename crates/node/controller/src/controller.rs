@@ -24,7 +24,7 @@ pub struct Controller {
     own_config: Option<Arc<NodeConfig>>,
     /// Broker heartbeat sessions.
     pub(crate) sessions: BrokerSessions,
-    /// The schedule of periodic tasks.
+    /// The schedule of the controller's periodic tasks, such as preferred leader election.
     pub(crate) periodic: PeriodicTasks,
 }
 

@@ -161,7 +161,7 @@ impl Controller {
     }
 }
 
-/// The configs of a new topic, as listed in the response.
+/// Lists the configs of a newly created topic for the CreateTopics response.
 fn described_configs(
     layers: &BrokerLayers,
     node: &NodeConfig,

@@ -13,7 +13,7 @@ use keld_wire::metadata_records::{DelegationTokenRecord, RemoveDelegationTokenRe
 /// removes.
 const EXPIRED_PER_TICK_MAX: usize = 1000;
 
-/// The updated token record, or an error code.
+/// The result of changing a delegation token: its updated metadata record, or an error code.
 type Changed = Result<DelegationTokenRecord, ErrorCode>;
 
 impl Controller {
@@ -97,7 +97,8 @@ fn is_expired(token: &DelegationTokenRecord, wall_ms: i64) -> bool {
     token.max_timestamp.min(token.expiration_timestamp) < wall_ms
 }
 
-/// Finds the token with HMAC `secret`, checks the requester, and returns it with a new expiry.
+/// Finds the delegation token whose HMAC is `secret` and checks that the requester may change it.
+/// Returns the token's record with a new expiry time.
 fn with_new_expiry(
     image: &ClusterImage,
     key: &TokenKey,

@@ -213,7 +213,8 @@ impl Controller {
         })
     }
 
-    /// The records that make `min.insync.replicas` cluster-wide, as ELR requires.
+    /// Builds the metadata records that make `min.insync.replicas` a cluster-wide config, which
+    /// eligible leader replicas (ELR, KIP-966) require.
     fn elr_safety_records(&self, image: &ClusterImage) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         let default = image.config(&ConfigResource::broker_default());

@@ -29,9 +29,9 @@ pub(crate) fn epoch_min(configs: &ConfigMap) -> LeaderEpoch {
     Marks::of(Some(configs)).epoch_min
 }
 
-/// The initial leader epoch of partitions added to a topic. A former mirror topic keeps to leader
-/// epochs that its source cluster never uses. Otherwise both clusters could write to a new
-/// partition in the same epoch.
+/// Returns the initial leader epoch for partitions that are added to a topic. A former mirror topic
+/// uses only leader epochs that its source cluster never uses. Without that rule, both clusters
+/// could write to a new partition in the same epoch.
 pub(crate) fn epoch_of_more(configs: &ConfigMap, topic: &TopicImage) -> LeaderEpoch {
     let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
     let highest = epochs.max().filter(|epoch| has_epochs_of_mirrors(*epoch));

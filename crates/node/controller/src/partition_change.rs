@@ -17,7 +17,7 @@ pub(crate) struct ChangeRules {
 }
 
 impl ChangeRules {
-    /// The election type for changes that do not request one explicitly.
+    /// Returns the leader election policy for partition changes that do not request one explicitly.
     pub(crate) const fn election(self) -> Election {
         if self.unclean_election { Election::Unclean } else { Election::Online }
     }
@@ -36,7 +36,8 @@ pub(crate) enum Election {
     Unclean,
 }
 
-/// The partition to change, with the settings that apply to it.
+/// A partition whose leader, ISR or replicas the controller is about to change, with the settings
+/// that apply to it.
 #[derive(Clone, Copy)]
 pub(crate) struct PartitionContext<'a> {
     pub(crate) topic_id: TopicId,
@@ -50,23 +51,27 @@ pub(crate) struct PartitionContext<'a> {
 pub(crate) struct PartitionChange<'a> {
     pub(crate) subject: PartitionContext<'a>,
     pub(crate) election: Election,
-    /// The target ISR.
+    /// The ISR that the partition should have after this change.
     pub(crate) isr: Vec<BrokerId>,
-    /// The target replicas, including those being added and removed.
+    /// The replicas that the partition should have after this change, including those that a
+    /// reassignment is adding or removing.
     pub(crate) replicas: Vec<BrokerId>,
     /// Replicas that a reassignment is removing.
     pub(crate) removing: Vec<BrokerId>,
     /// Replicas that a reassignment is adding.
     pub(crate) adding: Vec<BrokerId>,
-    /// A replica that may have lost acknowledged records.
+    /// The broker, if any, whose replica may have lost acknowledged records, and so must not be an
+    /// eligible leader replica (ELR).
     pub(crate) unclean_replica: Option<BrokerId>,
-    /// A replica and its new log directory.
+    /// The broker whose replica this partition change assigns to another log directory, and the id
+    /// of that directory.
     pub(crate) directory: Option<(BrokerId, DirectoryId)>,
     pub(crate) recovery_state: LeaderRecoveryState,
 }
 
 impl<'a> PartitionChange<'a> {
-    /// Creates a change that keeps the current state, apart from replacing an ineligible leader.
+    /// Creates a partition change whose target is the partition's current state. Unless modified,
+    /// it only replaces a leader that is no longer eligible.
     pub(crate) fn new(subject: PartitionContext<'a>, election: Election) -> Self {
         let partition = subject.partition;
         Self {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// A partition that was looked up by name, with its topic and index.
 pub(crate) type PartitionRef<'a> = (&'a TopicImage, PartitionIndex, &'a PartitionRegistration);
 
-/// Whether a failed partition lookup lacked the topic or the partition.
+/// The reason why a partition lookup failed: either the topic or the partition index does not
+/// exist.
 pub(crate) enum MissingPart {
     Topic,
     Partition,
@@ -40,8 +41,8 @@ pub(crate) fn find_partition<'a>(
 pub(crate) struct BrokerEvent {
     /// A broker to remove from every ISR.
     pub(crate) removed: Option<BrokerId>,
-    /// A broker that is being unfenced, and so may lead although the metadata still shows it as
-    /// fenced.
+    /// A broker that is being unfenced. It may be elected leader, although the cluster metadata
+    /// still shows it as fenced.
     pub(crate) added: Option<BrokerId>,
     /// A broker that shut down uncleanly and may have lost data.
     pub(crate) unclean: Option<BrokerId>,

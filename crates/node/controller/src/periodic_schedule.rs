@@ -24,11 +24,13 @@ impl PeriodicTask {
 /// The active controller's periodic tasks. None is due before [`PeriodicTasks::activate`].
 #[derive(Clone, Debug)]
 pub(crate) struct PeriodicTasks {
-    /// Preferred leader election. `None` unless `auto.leader.rebalance.enable` is set.
+    /// The schedule of the periodic preferred leader election. `None` unless
+    /// `auto.leader.rebalance.enable` is set.
     pub(crate) balance: Option<PeriodicTask>,
-    /// Unclean leader election for topics that allow it.
+    /// The schedule of the periodic unclean leader election, for topics that allow it.
     pub(crate) unclean: Option<PeriodicTask>,
-    /// Removes expired delegation tokens. `None` without `delegation.token.secret.key`.
+    /// The schedule of the periodic removal of expired delegation tokens. `None` unless
+    /// `delegation.token.secret.key` is set.
     pub(crate) tokens: Option<PeriodicTask>,
 }
 
@@ -59,7 +61,7 @@ impl PeriodicTasks {
         }
     }
 
-    /// Time until the next task is due.
+    /// Returns the time from `now` until the controller's next periodic task is due.
     pub(crate) fn due_in(&self, now: Duration) -> Duration {
         let tasks = [self.balance, self.unclean, self.tokens].into_iter().flatten();
         tasks.map(|task| task.due_at.saturating_sub(now)).min().unwrap_or(Duration::MAX)

@@ -19,13 +19,14 @@ impl Assignment {
         Self { replicas, directories }
     }
 
-    /// The replicas on active brokers, which form the initial ISR.
+    /// Returns the new partition's replicas that are on active brokers. They form its initial ISR.
     pub(crate) fn active(&self, image: &ClusterImage) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| is_active(image, *id)).collect()
     }
 }
 
-/// A seed for [`place`] that varies with the topic ID and the partition count.
+/// Derives the random seed for replica placement by [`place`] from the topic ID and the partition
+/// count.
 pub(crate) fn seed(topic: TopicId, partitions: usize) -> u64 {
     let id = topic.uuid();
     let mixed = id.most_significant() ^ id.least_significant().rotate_left(32);
@@ -37,8 +38,8 @@ pub(crate) fn is_active(image: &ClusterImage, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| broker.is_active())
 }
 
-/// The log directory of a new replica: the broker's only one, or unassigned for the broker to
-/// choose.
+/// Returns the log directory to assign to a new replica on broker `id`. If the broker has exactly
+/// one log directory, it is that one. With several, it is `UNASSIGNED`, so that the broker chooses.
 pub(crate) fn default_directory(image: &ClusterImage, id: BrokerId) -> DirectoryId {
     match image.broker(id).map(|broker| broker.directories.as_slice()) {
         Some([]) => DirectoryId::MIGRATING,
@@ -152,7 +153,7 @@ struct Racks {
     unfenced: usize,
     /// A counter that identifies the partition being placed. It is incremented after each one.
     epoch: usize,
-    /// Index of the rack that the next partition starts with.
+    /// The index of the rack in which the next partition's first replica is placed.
     offset: usize,
     random: Random,
 }
@@ -182,7 +183,8 @@ impl Racks {
         Self { racks, total, unfenced, epoch: 0, offset, random }
     }
 
-    /// Picks up to `factor` brokers for the next partition.
+    /// Picks the brokers for the replicas of the next new partition, up to the replication factor
+    /// `factor`.
     fn place(&mut self, factor: usize) -> Vec<BrokerId> {
         // Every starting point has been used. Shuffle to avoid repeating the same replica sets.
         if self.epoch == self.unfenced && self.unfenced > 1 {

@@ -27,8 +27,8 @@ struct Session {
     registered_at: Offset,
     /// The offset of the records that moved the broker's leaderships in a controlled shutdown.
     shutdown_offset: Option<Offset>,
-    /// No heartbeat has arrived since the broker's connection broke or this controller became
-    /// active.
+    /// Whether the broker has sent no heartbeat since its connection broke or this controller
+    /// became active.
     is_disconnected: bool,
 }
 
@@ -45,8 +45,9 @@ impl BrokerSessions {
         Self { timeout, brokers: BTreeMap::new(), observed_at: None }
     }
 
-    /// Gives every unfenced broker a session of full length when this controller becomes active.
-    /// The broker on this same node gets none, because its previous process is certainly dead.
+    /// Starts a full-length heartbeat session for every unfenced broker when this controller
+    /// becomes active. The broker on this same node gets no session, because its previous process
+    /// is certainly dead.
     pub(crate) fn activate(&mut self, image: &ClusterImage, node: BrokerId, now: Duration) {
         self.observed_at = Some(now);
         self.brokers = image
@@ -68,8 +69,9 @@ impl BrokerSessions {
         self.timeout / CHECKS_PER_SESSION
     }
 
-    /// The time until broker sessions must next be checked: at the earliest expiry, or sooner at a
-    /// regular interval, so that a pause of the controller can be told apart from silent brokers.
+    /// Returns the time until the controller must next check broker sessions. That is the earliest
+    /// session expiry or the next regular check, whichever comes first. The regular checks let the
+    /// controller tell its own pauses apart from silent brokers.
     pub(crate) fn due_in(&self, now: Duration) -> Duration {
         let check = self.observed_at.map(|at| at.saturating_add(self.check_interval()));
         let first_end = self.brokers.values().filter_map(|session| session.ends_at).min();
@@ -77,8 +79,8 @@ impl BrokerSessions {
         next.map_or(Duration::MAX, |at| at.saturating_sub(now))
     }
 
-    /// Records the current time. If the controller was paused, extends all sessions by the lost
-    /// time.
+    /// Records the current time in order to detect pauses of the controller's process. After a
+    /// pause, extends all broker sessions by the lost time.
     pub(crate) fn observe(&mut self, now: Duration) {
         let before = self.observed_at.replace(now).unwrap_or(now);
         let expected = self.check_interval();
@@ -91,8 +93,8 @@ impl BrokerSessions {
         }
     }
 
-    /// Records a broker's registration at the metadata log offset `registered_at`, whether its
-    /// broker epoch is new or repeated.
+    /// Records that a broker registered at the metadata log offset `registered_at`. This applies
+    /// both to a new broker epoch and to a repeated registration with the same one.
     pub(crate) fn registered(&mut self, broker: BrokerRef, registered_at: Offset) {
         match self.brokers.get_mut(&broker.id).filter(|known| known.epoch == broker.epoch) {
             Some(known) => known.registered_at = registered_at,
@@ -134,8 +136,8 @@ impl BrokerSessions {
         }
     }
 
-    /// Ends the session after a controlled shutdown, so that a new process can register
-    /// immediately.
+    /// Ends a broker's heartbeat session after its controlled shutdown, so that a new process can
+    /// register with its ID immediately.
     pub(crate) fn end(&mut self, broker: BrokerRef) {
         self.session(broker).ends_at = None;
     }
@@ -176,7 +178,8 @@ impl BrokerSessions {
         session.shutdown_offset
     }
 
-    /// The lowest metadata offset among active brokers, or `None` if there are none.
+    /// The lowest metadata log offset that any active broker has reported, or `None` if no broker
+    /// is active.
     pub(crate) fn lowest_active_offset(&self, image: &ClusterImage) -> Option<Offset> {
         let active = self.brokers.iter().filter(|(id, session)| {
             session.shutdown_offset.is_none()
@@ -185,7 +188,7 @@ impl BrokerSessions {
         active.map(|(_, session)| session.metadata_offset).min()
     }
 
-    /// Ends one expired session, if any, and returns its broker.
+    /// Ends one expired broker heartbeat session, if there is any, and returns its broker.
     pub(crate) fn take_expired(&mut self, now: Duration) -> Option<BrokerRef> {
         let is_over = |session: &Session| session.ends_at.is_some_and(|at| at <= now);
         let (id, session) = self.brokers.iter_mut().find(|(_, session)| is_over(session))?;

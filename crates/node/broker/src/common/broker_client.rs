@@ -10,10 +10,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Added to the request timeout, so that the peer can report the timeout itself.
+/// Extra time that this broker waits for another broker's response beyond the request timeout, so
+/// that the other broker can report the timeout itself.
 const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 
-/// Connections to the other brokers.
+/// A client that sends requests to the other brokers of the cluster and holds the connections to
+/// them.
 #[derive(Debug)]
 pub(crate) struct BrokerClient {
     node_context: Arc<NodeContext>,
@@ -47,8 +49,9 @@ impl BrokerClient {
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
     }
 
-    /// Sends a request and gives up if the broker is fenced. Returns `NETWORK_EXCEPTION` if there
-    /// is no response, in which case the request may still have been applied.
+    /// Sends a request to another broker, and gives up if that broker is fenced. Returns
+    /// `NETWORK_EXCEPTION` if there is no response, in which case the request may still have been
+    /// applied.
     pub(crate) async fn call<R: Rpc>(
         &self,
         id: BrokerId,

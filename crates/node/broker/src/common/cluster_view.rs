@@ -50,7 +50,8 @@ impl<'a> ClusterView<'a> {
         known.is_some_and(|known| !known.fenced && known.endpoint(self.listener).is_some())
     }
 
-    /// The replicas whose broker is not alive or whose directory has failed.
+    /// Returns the ids of a partition's replicas whose broker is not alive or whose log directory
+    /// has failed.
     pub(crate) fn offline_replicas(self, partition: &PartitionRegistration) -> Vec<i32> {
         let is_offline = |broker: &BrokerId| {
             let known = self.image.broker(*broker);

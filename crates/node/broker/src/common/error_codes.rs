@@ -74,7 +74,8 @@ fn append_code(error: &AppendError) -> ErrorCode {
     }
 }
 
-/// The error code for a partition without a local replica: not the leader, or unknown.
+/// Chooses the error code for a request to a partition that has no replica on this broker. The code
+/// says either that this broker is not the leader or that the partition is unknown.
 pub(crate) fn missing_partition_code(
     image: &ClusterImage,
     topic: &str,

@@ -9,7 +9,8 @@ use std::time::Duration;
 /// How long repeats of a message are suppressed.
 const SUPPRESS_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Maximum distinct messages tracked. The least recently logged one is evicted.
+/// The maximum number of distinct messages that the log rate limiter tracks. Beyond it, the least
+/// recently logged message is evicted.
 const MESSAGES_MAX: usize = 256;
 
 /// A rate limiter for repeated log messages.
@@ -25,7 +26,8 @@ struct LastLogged {
 }
 
 impl LogRateLimiter {
-    /// Returns the number of suppressed repeats if the message should be logged now.
+    /// Decides whether the message `what` should be logged now. If so, returns how many repeats of
+    /// it were suppressed. Returns `None` if this one is suppressed too.
     pub(crate) fn should_log(&self, what: String, now: Monotonic) -> Option<u64> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(last_logged) = known.get_mut(&what) {

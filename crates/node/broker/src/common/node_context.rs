@@ -18,10 +18,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The broker epoch before registration.
+/// The placeholder broker epoch of a process that has not registered with the controller yet.
 const UNREGISTERED: i64 = -1;
 
-/// The node's shared read-only state.
+/// The state that all components of a node can read, such as its configuration and the current
+/// cluster metadata.
 #[derive(Debug)]
 pub(crate) struct NodeContext {
     pub(crate) env: Env,
@@ -32,7 +33,7 @@ pub(crate) struct NodeContext {
     pub(crate) cluster_id: ClusterId,
     /// A random id for this run of the process. It changes on every restart.
     pub(crate) incarnation_id: Uuid,
-    /// When the node was opened.
+    /// The monotonic time at which this node began to start.
     pub(crate) opened_at: Monotonic,
     /// Per-topic request counters and error counters, derived from responses. Used only for
     /// metrics.
@@ -50,7 +51,7 @@ pub(crate) struct NodeContext {
 }
 
 impl NodeContext {
-    /// The configuration now, dynamic options included.
+    /// Returns the node's current configuration, including dynamic configs.
     pub(crate) fn config(&self) -> Arc<NodeConfig> {
         self.config.load_full()
     }
@@ -60,7 +61,7 @@ impl NodeContext {
         self.layers.load_full()
     }
 
-    /// The cluster's state, as requests see it.
+    /// Returns the snapshot of the cluster metadata that request handlers currently see.
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.image.load_full()
     }
@@ -101,7 +102,8 @@ impl NodeContext {
         self.stopping.cancelled().await;
     }
 
-    /// A child token that is cancelled on shutdown and can also be cancelled earlier.
+    /// Returns a new cancellation token that is cancelled when the node shuts down. The caller can
+    /// cancel it earlier without stopping the node.
     pub(crate) fn stop_token(&self) -> CancellationToken {
         self.stopping.child_token()
     }
@@ -187,7 +189,7 @@ impl NodeContextWriter {
         Arc::clone(&self.0)
     }
 
-    /// Requests see this image from now on.
+    /// Makes `image` the snapshot of the cluster metadata that request handlers see from now on.
     pub(crate) fn set_image(&self, image: &ClusterImage) {
         self.0.image.store(Arc::new(image.clone()));
     }
@@ -198,13 +200,13 @@ impl NodeContextWriter {
         self.0.published.send_replace(offset);
     }
 
-    /// Replaces the configuration.
+    /// Replaces the node's current configuration, in both its layered and its parsed form.
     pub(crate) fn set_config(&self, layers: BrokerLayers, config: NodeConfig) {
         self.0.layers.store(Arc::new(layers));
         self.0.config.store(Arc::new(config));
     }
 
-    /// Stores the epoch that the controller assigned.
+    /// Stores the broker epoch that the controller assigned when this process registered.
     pub(crate) fn registered(&self, epoch: BrokerEpoch) {
         self.0.broker_epoch.store(epoch.get(), Ordering::Release);
     }

@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Client errors and transient errors. They count as errors but not as failed requests.
+/// Error codes for client mistakes and transient conditions. The metrics count them as errors, but
+/// not as failed requests.
 const ROUTINE_ERRORS: [ErrorCode; 10] = [
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode::UNKNOWN_TOPIC_ID,
@@ -76,8 +77,8 @@ impl Table {
 }
 
 impl Traffic {
-    /// Returns the counters of the topics in `here` that had traffic, and enables counting for all
-    /// of them.
+    /// Returns the request counters of each topic in `here` that has had traffic. `here` lists the
+    /// topics with a replica on this broker, and only those are counted from now on.
     pub(crate) fn topics(
         &self,
         here: impl Iterator<Item = (TopicName, TopicId)>,

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 const TOPIC: &str = "_keld_audit";
 
-/// The intended replication factor, if the cluster has that many brokers.
+/// The intended replication factor of the audit topic, if the cluster has that many brokers.
 const REPLICAS: usize = 3;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

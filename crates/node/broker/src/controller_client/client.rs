@@ -28,8 +28,8 @@ pub(crate) struct ControllerClient {
 pub(super) enum Attempt<T> {
     /// The active controller responded.
     Accepted(T),
-    /// No active controller responded, so the request is retried. Holds the fallback result for the
-    /// caller if the timeout expires.
+    /// No active controller responded, so the request is retried. Holds the result to return to the
+    /// caller if the timeout expires before a retry succeeds.
     NotAccepted(T),
 }
 
@@ -38,7 +38,8 @@ impl ControllerClient {
         Self { node_context, quorum }
     }
 
-    /// Whether another node is the active controller, or none is.
+    /// Whether this node is not the active controller, because either another node is or there is
+    /// none.
     pub(crate) fn is_elsewhere(&self) -> bool {
         !matches!(self.quorum.active_controller(), ActiveController::Local(_))
     }
@@ -50,7 +51,8 @@ impl ControllerClient {
         self.decide_within(command, self.request_timeout()).await
     }
 
-    /// Like [`Self::decide`], with an explicit timeout.
+    /// Sends a command to the active controller like [`Self::decide`], but retries for up to
+    /// `timeout`.
     pub(crate) async fn decide_within(&self, command: Command, timeout: Duration) -> Reply {
         let ask = |controller, left| {
             let command = command.clone();

@@ -46,8 +46,9 @@ pub(crate) const fn is_forwarded(key: ApiKey) -> bool {
 }
 
 impl ControllerClient {
-    /// Forwards a request to the active controller, retrying until one accepts it. `otherwise`
-    /// builds the reply on a timeout. The result is audited if `audited` is set.
+    /// Forwards a client's request to the active controller, retrying until one accepts it. On a
+    /// timeout, the callback `otherwise` builds the reply. The result is written to the audit log
+    /// if `audited` is set.
     pub(crate) fn forward(
         self: &Arc<Self>,
         context: &RequestContext,
@@ -90,7 +91,8 @@ impl ControllerClient {
     }
 }
 
-/// Sends an envelope to the controller, if that is another node.
+/// Sends a client's request, wrapped in an Envelope request, to the active controller if that is
+/// another node.
 async fn send(
     controller: ActiveController,
     envelope: EnvelopeRequest,
@@ -124,7 +126,8 @@ async fn send(
 }
 
 enum Forwarded {
-    /// The response for the client, including its header, and the controller's audit report.
+    /// The controller handled the forwarded request. `answer` is the response for the client,
+    /// including its header, and `account` is the controller's report for the audit log.
     Answered { answer: Bytes, account: Option<Bytes> },
     /// The controller does not support the request's version. The client's connection is closed, so
     /// that it negotiates API versions again.

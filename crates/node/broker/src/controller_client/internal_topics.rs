@@ -13,11 +13,11 @@ use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicC
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Stores groups and committed offsets.
+/// The internal topic that stores group metadata and committed offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Stores transaction state.
+/// The internal topic that stores the state of transactions.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-/// Stores share group state.
+/// The internal topic that stores the state of share groups.
 pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// The topic config that allows share groups to use a topic as a dead-letter queue.
@@ -27,7 +27,7 @@ pub(crate) const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable"
 /// or, if it sets none, the controller's.
 const DEFAULT: i16 = -1;
 
-/// Maximum topic creations in flight. Beyond it, clients have to retry.
+/// The maximum number of automatic topic creations in flight. Beyond it, clients have to retry.
 const IN_FLIGHT_MAX: usize = 1000;
 
 /// Creates topics through the controller and tracks the creations in flight.
@@ -36,11 +36,12 @@ pub(crate) struct TopicCreator {
     node_context: Arc<NodeContext>,
     controller: Arc<ControllerClient>,
     in_flight: Mutex<BTreeSet<TopicName>>,
-    /// Rate limit for logging failures, because clients retry immediately.
+    /// Rate-limits the log messages about failed topic creations, because clients retry
+    /// immediately.
     refused: LogRateLimiter,
 }
 
-/// Options of a topic, by name.
+/// The configs of a topic to be created, as pairs of name and value.
 type Options = Vec<(&'static str, String)>;
 
 impl TopicCreator {
@@ -104,7 +105,8 @@ impl TopicCreator {
         self.create_topics_from(vec![wanted]);
     }
 
-    /// Creates topics in one request, skipping those in flight.
+    /// Asks the controller to create `topics` in one request, skipping any topic whose creation is
+    /// already in flight.
     pub(crate) fn create_topics_from(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
         topics.retain(|topic| self.begin(&TopicName::new(&*topic.name)));
         if topics.is_empty() {
@@ -184,7 +186,8 @@ impl TopicCreator {
     }
 }
 
-/// The creation error, or `None` if the topics exist.
+/// Extracts the first error code and message from the controller's reply to CreateTopics. Returns
+/// `None` if every topic was created or already existed.
 fn refusal(reply: Reply) -> Option<(ErrorCode, String)> {
     match reply {
         Reply::CreateTopics(response) => response

@@ -9,7 +9,7 @@ use keld_types::{ErrorCode, ProducerId};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// The producer id allocator.
+/// Allocates producer ids from blocks of ids that it requests from the controller.
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     controller: Arc<ControllerClient>,

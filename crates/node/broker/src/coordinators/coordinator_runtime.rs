@@ -126,7 +126,8 @@ impl Groups {
             && self.node_context.config().groups.streams.is_offered
     }
 
-    /// Handles a classic heartbeat, which only extends a deadline and never waits.
+    /// Handles a Heartbeat request of the classic group protocol. It only extends the member's
+    /// session deadline, so it never waits.
     pub(crate) fn heartbeat(
         &self,
         group: &str,

@@ -21,7 +21,8 @@ pub trait SchemaProvider: fmt::Debug + Send + Sync {
     /// Creates a validator for the keys or the values of one batch.
     fn validator<'a>(&'a self, expected: ExpectedSchema<'a>) -> Validator<'a>;
 
-    /// Completes once all schemas registered before the call are known.
+    /// Completes once this provider has loaded every schema that was registered in the schema
+    /// registry before the call.
     fn catch_up(&self) -> BoxFuture<()>;
 }
 
@@ -33,9 +34,9 @@ pub type Validator<'a> = Box<dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), Schem
 pub struct ExpectedSchema<'a> {
     /// The name of the topic whose records are validated.
     pub topic: &'a str,
-    /// Whether keys are validated, as opposed to values.
+    /// Whether the schema requirements apply to record keys (`true`) or to record values (`false`).
     pub is_key: bool,
-    /// The subject name strategy.
+    /// The strategy that determines the Schema Registry subject for a record's key or value.
     pub naming: SubjectNaming,
     /// Whether each key or value must also decode with its schema, rather than only refer to a
     /// valid schema.
@@ -45,10 +46,11 @@ pub struct ExpectedSchema<'a> {
 /// A schema validation error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SchemaError {
-    /// The data is invalid according to the schemas known so far. It may pass once the schema
-    /// registry has caught up.
+    /// The record's key or value is invalid according to the schemas known so far. It may pass once
+    /// the schema registry has caught up.
     Unknown(String),
-    /// The data is invalid, and a retry cannot change that. Holds the reason.
+    /// The record's key or value fails schema validation, and a retry cannot change that. Holds the
+    /// reason.
     Wrong(String),
 }
 
@@ -73,12 +75,12 @@ impl SchemaRules {
         self.provider.get()
     }
 
-    /// Whether any topic enables validation.
+    /// Whether any topic enables schema validation.
     pub(crate) fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Relaxed)
     }
 
-    /// A topic's validation settings.
+    /// Returns a topic's schema validation settings, if it has any.
     pub(crate) fn of(&self, topic: &str) -> Option<SchemaValidation> {
         self.by_topic.load().get(topic).copied()
     }

@@ -72,8 +72,8 @@ pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Resu
     listed
 }
 
-/// Creates and deletes ACLs in this cluster so that those owned by the cluster link, currently
-/// `carried`, match `plan`.
+/// Creates and deletes ACLs in this cluster until the ACLs that a cluster link owns match `plan`.
+/// `carried` holds the ACLs that the link owns before the call.
 async fn apply(
     shared: &Shared,
     ledger: &mut Ledger,

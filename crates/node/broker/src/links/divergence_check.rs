@@ -24,8 +24,9 @@ use std::sync::Arc;
 /// Each comparison holds two batches in memory.
 pub(super) const CONCURRENCY: usize = 32;
 
-/// Compares the partitions of `topic` that this broker leads with the link's source, and returns
-/// the verdicts by partition index. Changes nothing.
+/// Checks whether the local partitions of `topic` have diverged from a cluster link's source
+/// cluster. Covers the partitions that this broker leads and returns the results by partition
+/// index. Changes nothing.
 pub(super) async fn of_topic(
     shared: &Shared,
     link: &Link,
@@ -61,8 +62,8 @@ pub(super) async fn of_topic(
     verdicts.buffered(CONCURRENCY).collect().await
 }
 
-/// The source cluster's metadata for `topic`. If there is none, the error is the result of the log
-/// comparison for all its partitions.
+/// Fetches the source cluster's metadata for `topic`. If that fails, the `Err` value is the log
+/// comparison result to report for every partition of the topic.
 async fn source_topic(
     shared: &Shared,
     link: &Link,
@@ -140,7 +141,8 @@ struct Check<'a> {
 /// The result of comparing a local log with the source cluster's log at one offset.
 enum Sample {
     Verdict(History),
-    /// The offset is at or above the source's high watermark.
+    /// The logs cannot be compared at this offset, because it is at or above the source cluster's
+    /// high watermark.
     Uncommitted,
     /// Nothing could be compared at this offset, because one cluster has deleted the records or
     /// their leader epochs differ.

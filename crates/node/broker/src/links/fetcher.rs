@@ -49,7 +49,8 @@ struct Fetcher {
     link: Arc<Link>,
     client: Client,
     leader: BrokerId,
-    /// An incremental fetch session, so that idle partitions cost nothing.
+    /// The incremental fetch session with the source cluster's broker, which lets requests omit
+    /// idle partitions.
     session: Session<TopicPartition, FetchPosition>,
 }
 
@@ -106,7 +107,7 @@ impl Fetcher {
     }
 
     /// Compares each mirror partition's log with the source cluster's and returns the partitions
-    /// that are safe to fetch. The others back off.
+    /// that are safe to fetch. The remaining partitions are retried after a backoff.
     async fn check_histories(&self, fetches: Vec<PartitionFetch>) -> Vec<PartitionFetch> {
         let (env, client) = (&self.shared.node_context.env, &self.client);
         let checks = stream::iter(fetches.clone()).map(|fetch| async move {
@@ -223,9 +224,9 @@ impl Fetcher {
         }
     }
 
-    /// Handles `OFFSET_OUT_OF_RANGE` from the source cluster. If the source has already deleted the
-    /// next records, restarts the mirror at the source's log start offset. Otherwise reports a
-    /// failure.
+    /// Handles `OFFSET_OUT_OF_RANGE` from a cluster link's source cluster. If the source has
+    /// already deleted the next records, restarts the mirror partition at the source's log start
+    /// offset. For any other cause, reports the fetch as failed.
     async fn handle_out_of_range(&self, fetch: &PartitionFetch) {
         let name = fetch.at_source();
         let mut range = [Offset::ZERO; 2];

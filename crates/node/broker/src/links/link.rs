@@ -16,13 +16,16 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// The group name under which a problem of the whole offset sync is reported.
+/// The placeholder group name under which a cluster link reports an offset sync problem that
+/// affects all groups.
 const ALL_GROUPS: &str = "*";
 
-/// Topics that are not mirrored, or not completely, by their names in this cluster.
+/// The topics that a cluster link cannot mirror, or cannot mirror completely, each with its
+/// problem. They are keyed by their names in this cluster.
 pub(super) type TopicProblems = BTreeMap<TopicName, TopicProblem>;
 
-/// The state that a link's tasks share. A change of the link's options replaces it.
+/// The state that all tasks of one cluster link share. It is recreated when the link's
+/// configuration changes.
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) name: Arc<str>,
@@ -42,16 +45,18 @@ pub(super) struct Link {
 struct State {
     state: LinkState,
     cluster_id: String,
-    /// Why the link has failed.
+    /// The error message that says why the cluster link has failed.
     problem: String,
-    /// Why not all ACLs are synced.
+    /// The error message that says why the cluster link could not copy all ACLs from its source
+    /// cluster.
     acl_problem: String,
-    /// When the last complete sync of group offsets began.
+    /// The start time of the cluster link's last complete sync of group offsets.
     groups_at: Option<Monotonic>,
     /// When a partition of `__consumer_offsets` last got a new leader epoch. An offset sync that
     /// began earlier may have missed groups.
     coordinators_changed: Monotonic,
-    /// Groups whose offsets the last sync could not copy, with the reason.
+    /// The groups whose offsets the cluster link's last offset sync could not copy, each with the
+    /// reason.
     group_problems: BTreeMap<GroupId, GroupProblem>,
     /// When the last complete sync of topics and their configs began. Set only on the one broker
     /// that syncs the link's topics.
@@ -59,17 +64,20 @@ struct State {
     topic_problems: TopicProblems,
     /// The mirror partitions that this broker led at the last metadata refresh.
     partitions: BTreeMap<TopicPartition, Followed>,
-    /// The source brokers that have a fetcher task.
+    /// The brokers of the source cluster for which this cluster link is running a fetcher task.
     fetchers: BTreeSet<BrokerId>,
 }
 
-/// A fetcher's next action.
+/// The next action of a cluster link's fetcher, which fetches mirror partitions from one broker of
+/// the source cluster.
 pub(super) enum NextFetch {
-    /// Fetch these partitions.
+    /// Fetch these mirror partitions from the source cluster's broker now.
     Fetch(Vec<PartitionFetch>),
-    /// All partitions are backing off until this time.
+    /// Fetch nothing until this time, because all of the fetcher's mirror partitions are backing
+    /// off.
     Wait(Monotonic),
-    /// The source broker leads no mirrored partition any more.
+    /// Stop the fetcher, because its broker in the source cluster no longer leads any mirrored
+    /// partition.
     End,
 }
 
@@ -103,17 +111,20 @@ impl Link {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The source's name for a mirror topic; `None` if the name lacks the link's prefix.
+    /// Returns the name that a mirror topic has in the source cluster. `None` if the name `mirror`
+    /// lacks the cluster link's topic prefix.
     pub(super) fn source_name(&self, mirror: &TopicName) -> Option<TopicName> {
         mirror.as_str().strip_prefix(self.config.prefix.as_str()).map(TopicName::new)
     }
 
-    /// The id of the source cluster; empty until it is configured or has answered.
+    /// The id of the cluster link's source cluster. It is empty if none is configured and the
+    /// source cluster has not responded yet.
     pub(super) fn cluster_id(&self) -> String {
         self.state().cluster_id.clone()
     }
 
-    /// Why the source must not or cannot be contacted: the link is paused or has failed.
+    /// Returns why the cluster link is not contacting its source cluster, if the link is paused or
+    /// has failed. `None` if it is active or connecting.
     pub(super) fn inactive_reason(&self) -> Option<String> {
         let state = self.state();
         match state.state {
@@ -123,7 +134,8 @@ impl Link {
         }
     }
 
-    /// Records that the expected source cluster answered.
+    /// Marks the cluster link as active, because the expected source cluster, `cluster_id`, has
+    /// responded.
     pub(super) fn set_active(&self, cluster_id: &str) {
         let mut state = self.state();
         if state.state != LinkState::Active {
@@ -143,7 +155,8 @@ impl Link {
         state.problem.clear();
     }
 
-    /// Records that the source does not answer, or is the wrong cluster.
+    /// Marks the cluster link as failed, because its source cluster does not respond or is the
+    /// wrong cluster.
     pub(super) fn set_failed(&self, problem: String) {
         let mut state = self.state();
         if state.problem != problem {
@@ -153,8 +166,9 @@ impl Link {
         state.problem = problem;
     }
 
-    /// Records an offset sync that began at `began` and visited every group that this node
-    /// coordinates. All of them have the source's offsets, except those in `problems`.
+    /// Records that a cluster link's offset sync, started at `began`, has covered every group that
+    /// this node coordinates. All those groups now have the source cluster's offsets, except the
+    /// ones in `problems`.
     pub(super) fn groups_synced(
         &self,
         began: Monotonic,
@@ -176,7 +190,8 @@ impl Link {
         self.state().coordinators_changed = now;
     }
 
-    /// Records the result of an ACL sync.
+    /// Stores the result of copying ACLs from the source cluster, for the cluster link's status
+    /// report.
     pub(super) fn acls_synced(&self, result: Result<(), String>) {
         let problem = result.err().map(|why| format!("not all ACLs are synced: {why}"));
         let problem = problem.unwrap_or_default();
@@ -224,12 +239,12 @@ impl Link {
         new
     }
 
-    /// Whether `partition` has a source leader to fetch from.
+    /// Whether the mirror `partition` has a leader in the source cluster to fetch from.
     pub(super) fn is_fetching(&self, partition: &Arc<Partition>) -> bool {
         self.with(partition, |it| it.is_of(partition) && it.leader().is_some()).unwrap_or(false)
     }
 
-    /// Every fetched partition with its source leader.
+    /// Returns each mirror partition that is being fetched, with its leader in the source cluster.
     pub(super) fn leaders(&self) -> Vec<(Arc<Partition>, SourceLeader)> {
         let state = self.state();
         let all = state.partitions.values();
@@ -268,8 +283,8 @@ impl Link {
         self.state().partitions.get_mut(partition.topic_partition()).map(change)
     }
 
-    /// The longest time since the source answered for a partition of `topic`; `None` if this broker
-    /// leads none.
+    /// The longest time that any partition of the mirror `topic` has gone without a response from
+    /// the source cluster. `None` if this broker leads no partition of the topic.
     pub(super) fn silence(&self, topic: &TopicName, now: Monotonic) -> Option<Duration> {
         let state = self.state();
         let own = state.partitions.iter().filter(|(name, _)| name.topic == *topic);
@@ -298,7 +313,7 @@ impl Link {
         })
     }
 
-    /// The topics that the link should mirror and cannot.
+    /// The topics that the cluster link is configured to mirror but cannot.
     pub(super) fn failed_topics(&self) -> Vec<TopicName> {
         let state = self.state();
         let failed = state.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);

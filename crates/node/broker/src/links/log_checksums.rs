@@ -6,11 +6,11 @@ use keld_record::stored_batches;
 use keld_replication::Partition;
 use keld_types::Offset;
 
-/// The bytes per read when computing a replica's digest. They are read without holding the
-/// partition's lock.
+/// The number of bytes per log read when computing a digest of a replica's batch checksums. The
+/// reads do not hold the partition's lock.
 const LOOK_BYTES: usize = 8 << 20;
-/// The maximum log reads for one digest response, so that even a slow disk finishes before the
-/// client times out.
+/// The maximum number of log reads for one query of a replica's checksum digest, so that even a
+/// slow disk finishes before the client times out.
 const LOOKS_MAX: usize = 32;
 
 /// Computes a digest of the batch checksums in the queried offset range of a replica. Stops early

@@ -31,7 +31,8 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between a cluster link's group offset syncs while this cluster's group coordinators
 /// are not ready.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Groups synced at once, so that a slow group does not delay the others.
+/// The number of groups whose offsets a cluster link copies concurrently, so that a slow group does
+/// not delay the others.
 const CONCURRENT_GROUPS: usize = 16;
 
 /// The groups whose offsets a cluster link could not copy from its source cluster, each with the
@@ -42,9 +43,11 @@ pub(super) type Problems = BTreeMap<GroupId, GroupProblem>;
 /// coordinates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Incomplete {
-    /// The link has no mirrors yet, or a local coordinator is loading or moving.
+    /// The offset sync is incomplete because the cluster link has no mirror topics yet, or a local
+    /// group coordinator is loading or moving.
     NotReady,
-    /// The source's groups could not all be listed.
+    /// The offset sync is incomplete because not all groups of the source cluster could be listed.
+    /// Holds the reason.
     Source(String),
 }
 
@@ -160,7 +163,8 @@ pub(super) async fn sync_once(
 
 type Coordinators = BTreeMap<PartitionIndex, (BrokerId, LeaderEpoch)>;
 
-/// The leaders of this cluster's `__consumer_offsets`.
+/// Returns the leader and leader epoch of each partition of this cluster's `__consumer_offsets`.
+/// `None` if that topic does not exist.
 fn coordinators(shared: &Shared) -> Option<Coordinators> {
     let image = shared.node_context.image();
     let partitions = image.topic(&TopicName::new(OFFSETS_TOPIC))?.partitions.iter();

@@ -7,7 +7,7 @@ use keld_types::{LeaderEpoch, Offset, TopicPartition};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The backoff after a partition's first failure. It doubles with each further failure.
+/// The backoff after a mirror partition's first failed fetch. It doubles with each further failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The problem reported for a mirror partition that contains batches written in this cluster's own
@@ -57,7 +57,8 @@ pub(super) struct Followed {
     is_history_checked: bool,
     progress: Progress,
     bytes: u64,
-    /// Why the last fetch failed; empty if it succeeded.
+    /// The reason why the mirror partition's last fetch from the source cluster failed. Empty if it
+    /// succeeded.
     failure: String,
     /// Why the last attempt to confirm the source cluster's end offset failed; empty if it
     /// succeeded.
@@ -86,7 +87,7 @@ impl Followed {
         }
     }
 
-    /// Whether this state belongs to `partition` in its current leader epoch.
+    /// Whether this fetch state belongs to the mirror `partition` in its current leader epoch.
     pub(super) fn is_of(&self, partition: &Arc<Partition>) -> bool {
         Arc::ptr_eq(&self.partition, partition) && partition.leader_and_epoch().1 == self.own_epoch
     }
@@ -188,7 +189,8 @@ impl Followed {
         self.progress.interrupted();
     }
 
-    /// Records that the log is about to be truncated or restarted.
+    /// Records that the mirror partition's log is about to be truncated or restarted at another
+    /// offset, which interrupts its mirroring progress.
     pub(super) fn diverged(&mut self) {
         self.progress.interrupted();
     }
@@ -224,7 +226,7 @@ impl Followed {
         Some(high_watermark)
     }
 
-    /// How long ago the source last answered a fetch.
+    /// The time since the source cluster last answered a fetch for this mirror partition.
     pub(super) fn silence(&self, now: Monotonic) -> Duration {
         self.progress.silence(now)
     }

@@ -64,8 +64,8 @@ pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
     lines
 }
 
-/// The metrics of every mirror of which this broker reports a partition, and of every topic whose
-/// mirror it failed to create.
+/// Collects the metrics of each mirror topic for which this broker reports at least one partition.
+/// Also includes the topics whose mirror this broker failed to create.
 pub(super) fn mirror_stats(
     shared: &Shared,
     links: &BTreeMap<String, Arc<Link>>,

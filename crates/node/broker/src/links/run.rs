@@ -22,12 +22,13 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const ACL_SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The state of the broker that manages a link's topics and ACLs.
+/// The state for syncing a cluster link's topics and ACLs, used on the one broker that is
+/// responsible for that.
 #[derive(Default)]
 struct Manager {
     topics: TopicSync,
     acls_due: Monotonic,
-    /// The mirrors that existed at the last ACL sync.
+    /// The mirror topics that existed when the cluster link last synced its ACLs.
     acls_cover: BTreeSet<TopicName>,
 }
 
@@ -118,7 +119,8 @@ async fn refresh(
     Ok(())
 }
 
-/// Where `partition` fetches from, or why it cannot fetch.
+/// Determines the leader in the source cluster from which the mirror `partition` fetches, or the
+/// reason why it cannot fetch.
 fn target(
     link: &Link,
     metadata: &ClusterMetadata,

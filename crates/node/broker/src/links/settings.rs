@@ -20,10 +20,12 @@ const RETENTION: [&str; 6] = [
     "max.compaction.lag.ms",
 ];
 
-/// Values to set on a topic; `None` removes the setting.
+/// Config changes for a mirror topic, as pairs of name and new value. A value of `None` removes the
+/// config.
 pub(super) type Changes = Vec<(String, Option<String>)>;
 
-/// The settings for the mirror of a topic that the source describes with `entries`.
+/// Computes the configs of a new mirror topic from `entries`, the configs of its topic in the
+/// source cluster.
 pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMap {
     let synced = entries.iter().filter(|entry| {
         is_synced(link, &entry.name)

@@ -15,7 +15,7 @@ use keld_types::TopicName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Handles to the broker components that links use.
+/// Handles to the broker components that cluster links use.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) node_context: Arc<NodeContext>,
@@ -24,7 +24,8 @@ pub(super) struct Shared {
     pub(super) groups: Arc<Groups>,
     pub(super) share_states: Arc<Persister>,
     pub(super) topics: Arc<TopicCreator>,
-    /// Used to look up the end offsets of partitions that have no replica here.
+    /// The client for the other brokers of this cluster, used to look up the end offsets of
+    /// partitions that have no replica here.
     pub(super) brokers: BrokerClient,
 }
 
@@ -68,8 +69,8 @@ impl Shared {
         })
     }
 
-    /// The reason why the cluster that sent `metadata` must not be mirrored: it is this cluster, or
-    /// not the one that the link expects. `None` if it may be.
+    /// Checks that a cluster link may mirror the cluster that sent `metadata`. Returns the reason
+    /// if it may not: that cluster is this one, or not the one that the link expects.
     pub(super) fn wrong_cluster(
         &self,
         link: &LinkConfig,
@@ -87,7 +88,8 @@ impl Shared {
         })
     }
 
-    /// Whether this broker syncs the topics and ACLs of all links: the active broker with the lowest id.
+    /// Whether this broker is responsible for syncing the topics and ACLs of all cluster links. The
+    /// active broker with the lowest id is.
     pub(super) fn manages_topics(&self) -> bool {
         let image = self.node_context.image();
         let first = image.brokers.values().find(|broker| broker.is_active());

@@ -36,7 +36,7 @@ const API_TIMEOUT: Duration = Duration::from_secs(10);
 /// delays the check of all partitions by this long.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client of a link's source cluster.
+/// A Kafka client for the source cluster of a cluster link.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     pub(super) admin: Admin,
@@ -146,11 +146,12 @@ pub(super) async fn first_batch(
     Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).next())
 }
 
-/// Where an epoch ends in the leader's log; `None` if the leader does not know the epoch.
+/// The offset at which a leader epoch ends in the log of the source cluster's leader. `Ok(None)` if
+/// that leader does not know the epoch.
 type EpochEnd = Result<Option<EpochEndOffset>, String>;
 
-/// Asks source broker `broker` where each of these epochs ends. A leader's own epoch ends at its log
-/// end offset.
+/// Asks the source cluster's `broker` for the end offset of a given leader epoch in each partition.
+/// The leader's current epoch ends at its log end offset.
 pub(super) async fn epoch_ends(
     client: &Client,
     broker: BrokerId,

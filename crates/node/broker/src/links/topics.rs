@@ -40,7 +40,8 @@ const DELETE: i8 = 1;
 #[derive(Default)]
 pub(super) struct TopicSync {
     settings_due: Monotonic,
-    /// The problems that the last sync of topic configs found, by topic.
+    /// The problems that the cluster link found when it last copied topic configs from its source
+    /// cluster, by topic.
     settings_problems: TopicProblems,
     /// The start time of the last topic sync that also checked topic configs and found no topic to
     /// create or change.
@@ -90,8 +91,8 @@ struct Pass<'a> {
     shared: &'a Shared,
     link: &'a Link,
     problems: TopicProblems,
-    /// Whether this sync created or changed a mirror topic, so that this broker's metadata is not
-    /// up to date yet.
+    /// Whether this run of the cluster link's topic sync created or changed a mirror topic. If so,
+    /// this broker's metadata is not up to date yet.
     has_changed: bool,
 }
 
@@ -309,7 +310,8 @@ impl Pass<'_> {
 /// The controller's error code and message for one topic.
 type TopicResult = (TopicName, ErrorCode, Option<Str>);
 
-/// The results when the controller refused a whole request.
+/// Builds an error result for each topic in `names`, for when the controller refused the whole
+/// request.
 fn all_refused(names: Vec<TopicName>, reply: &Reply) -> Vec<TopicResult> {
     let code = match reply {
         Reply::Refused(error) => error.code,
@@ -329,7 +331,9 @@ fn source_topic(topic: &keld_client::TopicMetadata) -> Option<SourceTopic> {
     })
 }
 
-/// The link's mirrors, and the local topics whose names a new mirror would need.
+/// Looks up the topics in this cluster that matter to a cluster link's topic sync. They are the
+/// link's mirror topics, and any topic that already has the name that a mirror of a source topic in
+/// `there` would get.
 fn local_topics(
     shared: &Shared,
     link: &Link,

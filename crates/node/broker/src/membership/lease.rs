@@ -66,7 +66,8 @@ impl LeaseKeeper {
         }
     }
 
-    /// Commits a no-op record, which proves that this node still leads the quorum.
+    /// Commits a no-op record to the metadata log, which proves that this node still leads the
+    /// metadata quorum.
     async fn confirm(self: Arc<Self>, asked_at: Monotonic) {
         if let Reply::Done = self.quorum.submit(Command::NoOp).await {
             self.mark_caught_up(asked_at);

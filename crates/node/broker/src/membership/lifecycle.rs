@@ -36,7 +36,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Backoff between registration attempts.
+/// The backoff between this node's attempts to register with the controller.
 const REGISTRATION_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The broker's heartbeat interval while it waits to be unfenced or to shut down. Also the minimum
@@ -46,7 +46,7 @@ const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// The lifecycle state of this broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum BrokerState {
-    /// Not registered yet.
+    /// The broker has not registered with the controller yet.
     Starting,
     /// The broker is registered but fenced, so it leads no partitions.
     Fenced,
@@ -60,14 +60,15 @@ pub(crate) enum BrokerState {
 }
 
 impl BrokerState {
-    /// Whether this broker's metadata is current enough to serve to clients, which forget any
-    /// broker or topic that a Metadata response omits.
+    /// Whether this broker's metadata is current enough to serve to clients. That matters because
+    /// clients forget any broker or topic that a Metadata response omits.
     pub(crate) const fn has_caught_up(self) -> bool {
         matches!(self, Self::CaughtUp | Self::Running)
     }
 }
 
-/// The components that the lifecycle depends on.
+/// The node components that are needed to register this broker, send its heartbeats and shut it
+/// down.
 #[derive(Debug)]
 pub(crate) struct LifecycleParts {
     pub(crate) writer: NodeContextWriter,
@@ -89,7 +90,7 @@ pub(crate) struct Lifecycle {
     standing: watch::Sender<BrokerState>,
     /// The ids of the failed log directories, which heartbeats report to the controller.
     offline: Mutex<BTreeSet<DirectoryId>>,
-    /// Triggers an immediate heartbeat.
+    /// Notifying this makes the broker send a heartbeat to the controller immediately.
     wake: Notify,
     /// Cancelled when controlled shutdown begins. Regular heartbeats must then stop.
     leaving: CancellationToken,
@@ -121,7 +122,8 @@ impl Lifecycle {
         self.standing.send_replace(BrokerState::Fenced);
     }
 
-    /// Reports failed log directories in an immediate heartbeat.
+    /// Reports failed log directories to the controller by triggering an immediate broker
+    /// heartbeat.
     pub(crate) fn directories_failed(&self, failed: Vec<DirectoryId>) {
         self.offline.lock().unwrap_or_else(PoisonError::into_inner).extend(failed);
         self.wake.notify_one();
@@ -132,7 +134,7 @@ impl Lifecycle {
         offline.iter().copied().collect()
     }
 
-    /// Subscribes to state changes.
+    /// Returns a receiver that observes each change of this broker's lifecycle state.
     pub(crate) fn watch(&self) -> watch::Receiver<BrokerState> {
         self.standing.subscribe()
     }
@@ -149,16 +151,17 @@ impl Lifecycle {
     }
 }
 
-/// The result of a heartbeat.
+/// The result of sending one broker heartbeat to the controller.
 enum HeartbeatResult {
     Answered(BrokerHeartbeatResponse),
     /// The controller has no registration for this broker epoch (`STALE_BROKER_EPOCH`).
     Stale,
-    /// No response, or a retriable error.
+    /// The broker heartbeat got no response from the controller, or a retriable error.
     Failed,
 }
 
-/// Events that trigger an early heartbeat.
+/// The events that make this broker send a heartbeat to the controller before the regular interval
+/// is over.
 struct HeartbeatTriggers {
     published: watch::Receiver<Offset>,
     controllers: watch::Receiver<ActiveController>,
@@ -187,7 +190,8 @@ impl Lifecycle {
         self.keep_session(is_new).await;
     }
 
-    /// Registers this controller once a controller is active and the metadata version supports it.
+    /// Registers this node as a controller in the cluster metadata, once there is an active
+    /// controller and the metadata version supports controller registration.
     async fn register_controller(self: Arc<Self>) {
         let clock = Arc::clone(&self.node_context.env.clock);
         let mut published = self.node_context.watch_published();
@@ -399,8 +403,8 @@ impl Lifecycle {
         }
     }
 
-    /// Whether another broker is in controlled shutdown. It can finish only when all brokers have
-    /// the metadata that moved its leaderships.
+    /// Whether another broker is in controlled shutdown. Its shutdown can finish only when all
+    /// brokers have applied the metadata that moved its partition leaderships.
     fn is_another_leaving(&self) -> bool {
         let image = self.node_context.image_now();
         let me = self.node_context.config().node_id;
@@ -410,7 +414,7 @@ impl Lifecycle {
             .any(|broker| broker.id != me && broker.in_controlled_shutdown && !broker.fenced)
     }
 
-    /// Sends one heartbeat.
+    /// Sends one broker heartbeat to the active controller.
     async fn beat(&self, want_shut_down: bool, timeout: Duration) -> HeartbeatResult {
         let Some(epoch) = self.node_context.registered_epoch() else {
             return HeartbeatResult::Failed;
@@ -446,7 +450,8 @@ impl Lifecycle {
         }
     }
 
-    /// Performs a controlled shutdown, moving leaderships away for at most `timeout`.
+    /// Performs this broker's controlled shutdown: asks the controller to move its partition
+    /// leaderships to other brokers, and waits at most `timeout`.
     pub(crate) async fn leave(&self, timeout: Duration) {
         self.leaving.cancel();
         let is_gone = *self.standing.borrow() == BrokerState::Gone;

@@ -33,13 +33,13 @@ const REFUSALS: u32 = 2;
 /// broker reconnects within it. It is short because standard clients ask for the new leader about
 /// 100 ms after losing the old one.
 const PROBE_BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum delay between probes.
+/// The maximum delay between the controller's connection probes of a disconnected broker.
 const PROBE_BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The maximum connection probes after a broker disconnects, which together take about one default
 /// broker session timeout. Several are needed because a dying process may close a connection some
 /// time before its listener.
 const PROBES_MAX: u32 = 20;
-/// Connect timeout of a probe.
+/// The timeout of the TCP connection with which the controller probes whether a broker is alive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoffs between attempts to reach a newly registered broker.
 const REACH_BACKOFFS: [Duration; 3] =
@@ -59,8 +59,8 @@ pub(crate) struct Liveness {
 #[derive(Debug, Default)]
 struct State {
     heard: BTreeMap<BrokerId, LastHeartbeat>,
-    /// The broker epoch and address with which this node last connected successfully to each
-    /// broker.
+    /// For each broker, its broker epoch and address at the time when this node last connected to
+    /// it successfully.
     reached: BTreeMap<BrokerId, (BrokerEpoch, Address)>,
     /// The brokers for which a task is checking that their advertised address is reachable from
     /// this node.
@@ -78,16 +78,18 @@ struct State {
 struct LastHeartbeat {
     epoch: BrokerEpoch,
     connection_id: u64,
-    /// The number of heartbeats so far.
+    /// The number of heartbeats received from the broker so far.
     count: u64,
 }
 
-/// The result of a connection probe.
+/// The result of the controller's attempt to connect to a broker in order to test whether its
+/// process is alive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ProbeResult {
     Accepted,
     Refused,
-    /// A timeout or another network error, which proves nothing.
+    /// The connection probe timed out or had another network error, which does not show whether the
+    /// broker is alive.
     Unknown,
 }
 
@@ -100,7 +102,8 @@ impl Liveness {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records an accepted heartbeat.
+    /// Records that the controller accepted a heartbeat from `broker`, and on which connection it
+    /// arrived.
     pub(crate) fn record_heartbeat(&self, broker: BrokerRef, connection_id: u64) {
         let mut state = self.state();
         let count = state.heard.get(&broker.id).map_or(0, |known| known.count) + 1;
@@ -112,7 +115,8 @@ impl Liveness {
         self.state().heard.remove(&broker.id);
     }
 
-    /// Triggers a probe if the closed connection carried a broker's heartbeats.
+    /// Handles a closed connection. If it carried a broker's heartbeats, triggers a probe of
+    /// whether that broker is still alive.
     pub(crate) fn closed(&self, connection_id: u64) {
         let mut state = self.state();
         let mut heard = state.heard.iter();
@@ -241,7 +245,8 @@ impl Liveness {
         );
     }
 
-    /// An unfenced broker's inter-broker endpoint, or else its first one.
+    /// Returns the address at which to probe a broker: its inter-broker endpoint or, if it has
+    /// none, its first endpoint. `None` if the broker is fenced.
     fn endpoint_of(&self, id: BrokerId) -> Option<(BrokerRef, Address)> {
         let image = self.node_context.image_now();
         let broker = image.broker(id).filter(|broker| !broker.fenced)?;

@@ -28,7 +28,8 @@ pub(crate) struct RequestContext {
     pub(crate) is_controller_listener: bool,
     pub(crate) peer: SocketAddr,
     pub(crate) connection_id: u64,
-    /// The client library, once reported through ApiVersions.
+    /// The name and version of the client's library. `None` until the client has reported them in
+    /// an ApiVersions request.
     pub(crate) software: Option<ClientSoftware>,
 }
 
@@ -81,8 +82,9 @@ impl RequestContext {
         is_allowed
     }
 
-    /// Authorizes without logging. Use it for resources that the client did not name, or when
-    /// another permission would also suffice.
+    /// Checks whether the request's principal may perform an operation on a resource, without
+    /// logging a denial. Use it for resources that the client did not name, or when another
+    /// permission would also suffice.
     pub(crate) fn permits(
         &self,
         operation: AclOperation,

@@ -25,12 +25,13 @@ pub(crate) struct Listeners {
     /// The memory budget in bytes for the requests of all connections. It is fixed when the
     /// listeners are bound.
     memory: OnceLock<usize>,
-    /// Records successful and failed authentications.
+    /// The audit log in which successful and failed authentications are recorded. `None` if
+    /// auditing is disabled.
     audit: Option<Arc<AuditLog>>,
 }
 
-/// The divisor of the system's memory size that gives the default memory budget for requests: a
-/// quarter.
+/// The system's memory size is divided by this number to get the default memory budget for
+/// requests, which is therefore a quarter.
 const REQUEST_MEMORY_PART: u64 = 4;
 /// The request memory budget if the system's memory size is unknown.
 const REQUEST_MEMORY_DEFAULT: u64 = 256 << 20;
@@ -65,7 +66,8 @@ impl Listeners {
         Ok(())
     }
 
-    /// The server limits. The maximum request size is capped at the request memory budget.
+    /// Derives the network server's limits from `config`. The maximum request size is capped at the
+    /// memory budget for requests.
     fn limits(&self, config: &NodeConfig) -> Limits {
         let limits = limits(config);
         let memory_bytes_max = self.memory.get().copied().unwrap_or(limits.memory_bytes_max);
@@ -87,7 +89,8 @@ impl Listeners {
         }
     }
 
-    /// Applies changed limits, and changed certificates and credentials for new connections.
+    /// Applies the node's current configuration to the listeners. Changed limits apply to the
+    /// running server, and changed certificates and credentials apply to new connections.
     pub(crate) fn configure(&self) {
         let Some(server) = self.server() else { return };
         let config = self.node_context.config();

@@ -43,12 +43,12 @@ const SWEEP_MIN: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Quotas {
     node_context: Arc<NodeContext>,
-    /// Whether requests must be metered, because a quota is configured or client sampling is
-    /// active.
+    /// Whether the quota usage of requests must be measured, because a quota is configured or a
+    /// diagnostics query is sampling client requests.
     are_set: AtomicBool,
     metering: MeteringState,
     limits: ArcSwap<Limits>,
-    /// The version of `limits`, incremented on each change.
+    /// A counter that is incremented on each change of the client quota limits, `limits`.
     changes: AtomicU64,
     topics: ArcSwap<TopicLimits>,
     hasher: RandomState,
@@ -62,22 +62,23 @@ struct Shard {
     sweep_at: usize,
 }
 
-/// The quota kind and the entity it applies to.
+/// The key in the table of quota usage: the kind of quota and the client, topic or IP address it
+/// applies to.
 type Key = (QuotaKind, QuotaOwner);
 
-/// The entity that shares a quota.
+/// The client, topic or IP address whose usage is counted together against one quota.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum QuotaOwner {
     /// A user name and a client id. Either is empty if the quota is shared by all users or by all
     /// client ids, respectively.
     Client(Box<str>, Box<str>),
-    /// All clients of a topic.
+    /// A topic's quota, which all clients of the named topic share.
     Topic(Box<str>),
-    /// All clients from an IP address.
+    /// An IP address's quota, which all clients that connect from that address share.
     Address(IpAddr),
 }
 
-/// The client or topic to charge.
+/// The client or topic whose quota a request's usage is charged to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum QuotaSubject<'a> {
     Client(ClientIdentity<'a>),
@@ -92,7 +93,7 @@ struct Usage {
     limit: f64,
 }
 
-/// An entity's quota usage, for metrics.
+/// The quota usage of one client, topic or IP address, for metrics.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct QuotaStats {
     /// Kafka's name of the quota.
@@ -132,7 +133,7 @@ impl LimitAt {
     }
 }
 
-/// A handle to a limit and the usage of the entities that share it.
+/// A handle to one quota's limit and to the usage counted against it.
 #[derive(Debug)]
 pub(crate) struct QuotaHandle {
     quota: &'static str,
@@ -149,7 +150,7 @@ impl QuotaHandle {
         look(&mut used, LimitAt { quota, limit, window, now_ms: ms(now) })
     }
 
-    /// Records usage and returns the throttle time.
+    /// Charges `amount` to this quota and returns how long the client must be throttled.
     pub(crate) fn charge(&self, kind: QuotaKind, amount: f64, now: Monotonic) -> QuotaDelay {
         let longest = match kind {
             // Request time is throttled for at most one sample window.
@@ -195,12 +196,14 @@ impl Quotas {
         }
     }
 
-    /// Whether requests must be metered, because of a quota or client sampling.
+    /// Whether the quota usage of requests must be measured, because a quota is configured or a
+    /// diagnostics query is sampling client requests.
     pub(crate) fn are_set(&self) -> bool {
         self.are_set.load(Ordering::Relaxed)
     }
 
-    /// Samples the requests of a client or topic until the result is dropped.
+    /// Starts sampling the requests of a client or topic for diagnostics. Sampling continues until
+    /// the returned guard is dropped.
     pub(crate) fn watch(self: &Arc<Self>, about: Subject) -> SamplingGuard {
         let now = self.node_context.env.clock.monotonic();
         let sampler = self.metering.add(about, now, &self.are_set);
@@ -263,7 +266,8 @@ impl Quotas {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// The usage handle of a client or topic, if it has a limit.
+    /// Returns a handle for charging usage to a client's or topic's quota of this kind. `None` if
+    /// no such quota applies.
     pub(crate) fn line(&self, kind: QuotaKind, subject: QuotaSubject<'_>) -> Option<QuotaHandle> {
         let (quota, limit, owner) = match subject {
             QuotaSubject::Client(who) => {
@@ -313,9 +317,10 @@ impl Quotas {
         line.map(|line| line.charge(kind, amount, self.now())).unwrap_or_default()
     }
 
-    /// Charges each amount in `shares` to its client's or topic's quota if none would exceed its
-    /// limit. Otherwise charges nothing and returns the throttle time. A client or topic without
-    /// recent usage is allowed any amount, because a batch cannot be split.
+    /// Charges several quotas, all or nothing. Each entry of `shares` is a client or topic and the
+    /// amount to charge to it. If any quota would be exceeded, charges nothing and returns the
+    /// throttle time. A client or topic without recent usage is allowed any amount, because a batch
+    /// cannot be split.
     pub(crate) fn take(&self, kind: QuotaKind, shares: &[(QuotaSubject<'_>, f64)]) -> QuotaDelay {
         let pause = |(subject, amount): &(QuotaSubject<'_>, f64)| {
             let pause = self.with(kind, *subject, |used, measure| {
@@ -337,7 +342,8 @@ impl Quotas {
         longest
     }
 
-    /// The burst size: the largest amount that causes no throttling.
+    /// Returns the burst size of a client's or topic's quota: the largest amount that can be used
+    /// at once without throttling.
     pub(crate) fn burst_size(&self, kind: QuotaKind, subject: QuotaSubject<'_>) -> Option<i32> {
         let most = self.with(kind, subject, |_, LimitAt { limit, window, .. }| {
             limit * f64::from(window.samples - 1) * f64::from(window.sample_seconds)

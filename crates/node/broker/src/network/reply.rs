@@ -10,19 +10,22 @@ use std::sync::Arc;
 
 /// The result of a request handler.
 pub(crate) enum Reply {
-    /// An immediate response.
+    /// The request handler's response is ready immediately.
     Now(Response),
     /// An immediate response whose body is already encoded.
     Encoded(Bytes),
-    /// A deferred response. No thread is blocked meanwhile.
+    /// The request handler's response is produced later by this future. No thread is blocked
+    /// meanwhile.
     Later(BoxFuture<Response>),
-    /// A deferred response that also reports its wait times.
+    /// The response is produced later by this future, which also reports what the request waited
+    /// for, for latency metrics.
     Awaited(BoxFuture<(Response, WaitKind)>),
-    /// A response whose records are file ranges.
+    /// A response whose records are not in memory, but are sent from ranges of log files.
     FileBackedResponse(FileBackedResponse),
     /// A response encoded by another node, including its header.
     Raw(Bytes),
-    /// A deferred reply of any kind.
+    /// The request handler's reply is produced later by this future, and can itself be any kind of
+    /// `Reply`.
     Eventually(BoxFuture<Reply>),
     /// No response is sent (Produce with `acks=0`).
     Nothing,
@@ -33,7 +36,8 @@ pub(crate) enum Reply {
 /// A change applied to a response before it is sent.
 pub(crate) type Amend = Box<dyn FnOnce(&mut Response) + Send>;
 
-/// A file range that a response's records refer to by index.
+/// A range of a log file that holds records to be sent in a response. The response refers to it by
+/// index.
 #[derive(Clone, Debug)]
 pub(crate) struct FileRange {
     pub(crate) file: Arc<dyn File>,
@@ -63,7 +67,8 @@ impl Reply {
         Self::Later(Box::pin(async move { future.await.into() }))
     }
 
-    /// Applies `amend` to the response once it is ready. Encoded responses are left unchanged.
+    /// Returns a reply that applies the change `amend` to its response once that is ready. A
+    /// response that is already encoded is left unchanged.
     pub(crate) fn amended(self, amend: Amend) -> Self {
         match self {
             Self::Now(mut response) => {
@@ -91,7 +96,8 @@ impl Reply {
         }
     }
 
-    /// Converts the reply for `keld-net`. `timer` records the latency once the response is ready.
+    /// Converts a request handler's reply to the form that the network layer, `keld-net`, sends.
+    /// `timer` records the request's latency once the response is ready.
     pub(crate) fn into_answer(
         self,
         context: RequestContext,

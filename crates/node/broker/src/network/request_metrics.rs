@@ -37,7 +37,8 @@ pub(crate) struct ApiLabel {
 /// Latency histograms for all APIs.
 #[derive(Debug)]
 pub(crate) struct ApiLatencies {
-    /// The total latencies as a metric family, for the registry.
+    /// The histograms of total request latency, labelled by API, in the form in which they are
+    /// registered as a Prometheus metric.
     pub(crate) seconds: Family<ApiLabel, Latency>,
     /// The latency histograms of each API, indexed by API key.
     apis: Vec<Option<ApiLatency>>,
@@ -49,8 +50,8 @@ pub(crate) struct ApiLatency {
     key: ApiKey,
     /// The histogram of the time from a request's last byte until its response is ready.
     pub(crate) total: Latency,
-    /// The histogram of local processing time, from a sample of requests. `remote` holds their wait
-    /// time.
+    /// The histogram of the time that requests spend being processed on this node, measured on a
+    /// sample of requests. It excludes waiting, which `remote` measures.
     pub(crate) local: Latency,
     pub(crate) remote: Latency,
     /// The histogram of the time that a response is queued behind earlier ones on its connection,
@@ -59,7 +60,8 @@ pub(crate) struct ApiLatency {
     /// The latency in nanoseconds from which a completed request is examined further, for sampling,
     /// logging or tracing.
     inspect_from_ns: AtomicU64,
-    /// Latency above which a request is among the slowest of the last hour.
+    /// The latency in nanoseconds above which a request is among this API's slowest of the last
+    /// hour.
     slow_from_ns: AtomicU64,
     /// How many more requests of this API should have their latency breakdown sampled.
     wanted: AtomicU64,
@@ -73,7 +75,7 @@ pub(crate) struct RequestMetrics {
     slowest: Mutex<SlowRequestLog>,
     /// The buffer of requests to be exported as trace spans.
     pub(crate) traces: Traces,
-    /// Latency above which a request is logged.
+    /// The latency in nanoseconds above which a request is logged as slow.
     log_from_ns: AtomicU64,
     logged: Mutex<LogWindow>,
 }
@@ -104,7 +106,8 @@ fn ns(time: Duration) -> u64 {
 }
 
 impl RequestTimer<'_> {
-    /// Records the completed request. `response` is `None` if no typed response is available.
+    /// Records the latency of a completed request. `response` is `None` if the response is not
+    /// available as a `Response` value.
     #[inline]
     pub(crate) fn note(
         self,
@@ -295,7 +298,7 @@ impl RequestMetrics {
         locked(&self.slowest).sent(connection_id, since, took);
     }
 
-    /// Drops slow requests older than one hour.
+    /// Removes the entries older than one hour from the list of the slowest requests.
     pub(crate) fn sweep(&self) {
         let kept = locked(&self.slowest).sweep(self.node_context.env.clock.wall_ms());
         for (name, from) in kept {

@@ -32,7 +32,7 @@ struct Last {
     isr_ms: i64,
 }
 
-/// The components that maintenance depends on.
+/// The node components that background log maintenance uses.
 #[derive(Debug)]
 pub(crate) struct MaintenanceParts {
     pub(crate) node_context: Arc<NodeContext>,
@@ -44,7 +44,8 @@ pub(crate) struct MaintenanceParts {
     pub(crate) touched: Arc<DirtyPartitions>,
 }
 
-/// The background maintenance task.
+/// The background task that maintains partition logs: flushes, checkpoints, retention and producer
+/// expiry.
 #[derive(Debug)]
 pub(crate) struct Maintenance {
     parts: MaintenanceParts,
@@ -138,7 +139,8 @@ impl Maintenance {
         self.parts.lifecycle.directories_failed(failed);
     }
 
-    /// Removes the directories due for deletion in a separate task, because that can be slow.
+    /// Removes the directories of deleted partitions from disk once they are due. It does so in a
+    /// separate task, because that can be slow.
     fn purge(self: &Arc<Self>, is_purging: &Arc<AtomicBool>) {
         if !self.parts.logs.has_due_deletions() || is_purging.swap(true, Ordering::AcqRel) {
             return;
@@ -209,7 +211,8 @@ impl Maintenance {
         Some(look.due_times)
     }
 
-    /// The part of the maintenance that runs under the partition's lock.
+    /// Runs the part of a partition's log maintenance that needs the partition's lock. `checks`
+    /// selects the periodic checks to include.
     fn inspect_log(&self, log: &mut PartitionLog, checks: Checks, now_ms: i64) -> Inspection {
         if checks.expiry {
             log.expire_producers(now_ms);

@@ -49,7 +49,7 @@ impl Node {
         taken.map(span).collect()
     }
 
-    /// The number of spans dropped because the buffer was full.
+    /// The number of trace spans that were dropped because the export buffer was full.
     pub fn dropped_spans(&self) -> u64 {
         self.dispatch.request_metrics.traces.dropped()
     }
@@ -86,18 +86,19 @@ impl Node {
         Some(parents)
     }
 
-    /// Every metric, as OpenMetrics text.
+    /// Renders all of the node's metrics as OpenMetrics text.
     pub fn metrics_text(&self) -> String {
         self.metrics_in(MetricsFormat::OpenMetrics)
     }
 
-    /// Every metric, as text.
+    /// Renders all of the node's metrics as text in the given Prometheus exposition format.
     pub fn metrics_in(&self, format: MetricsFormat) -> String {
         self.metrics.render(&self.snapshot(), format)
     }
 
-    /// The metrics of Kafka's JMX exporter, in the Prometheus text format. Includes per-partition
-    /// metrics only if `has_partitions`. Counters start at the first call.
+    /// Renders the node's metrics under the names that Kafka's JMX exporter uses, in the Prometheus
+    /// text format. Includes per-partition metrics only if `has_partitions` is set. Counters start
+    /// at the first call.
     pub fn kafka_metrics(&self, has_partitions: bool) -> String {
         let text = self.metrics.render_for_kafka(&self.kafka_snapshot(has_partitions));
         // Sample latency breakdowns for the next scrape.
@@ -197,7 +198,8 @@ impl Node {
         }
     }
 
-    /// Unhealthy replicas in healthy log directories, each with the reason. Accesses files.
+    /// Returns the local replicas that are unhealthy although their log directory is healthy, each
+    /// with the reason. Performs file I/O.
     pub fn troubled_partitions(&self) -> Vec<(TopicPartition, String)> {
         self.partitions.troubled()
     }

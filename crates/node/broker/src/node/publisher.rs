@@ -39,7 +39,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 
-/// A partition that must be opened.
+/// A partition assigned to this broker whose log must be opened or created.
 struct ToOpen {
     topic: TopicName,
     /// The topic's settings, resolved once for all its partitions.
@@ -48,11 +48,12 @@ struct ToOpen {
     index: PartitionIndex,
     assigned: Option<DirectoryId>,
     history: ReplicaHistory,
-    /// The partition already exists but is offline, because its directory is missing.
+    /// Whether this broker already holds the partition as offline, because its log directory is
+    /// missing.
     is_dir_missing: bool,
 }
 
-/// Whether the metadata contains this process's registration.
+/// Whether the cluster metadata contains the broker registration of this process yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RegistrationProgress {
     /// The metadata does not contain this process's registration yet. It may describe the previous
@@ -67,7 +68,8 @@ enum RegistrationProgress {
     Registered,
 }
 
-/// The components that a metadata update affects, in the order of application.
+/// The node components to which each metadata update is applied, listed in the order in which they
+/// receive it.
 #[derive(Debug)]
 pub(crate) struct PublisherParts {
     pub(crate) writer: NodeContextWriter,
@@ -79,7 +81,7 @@ pub(crate) struct PublisherParts {
     pub(crate) committers: Arc<GroupCommitters>,
     /// The in-memory caches of each partition's most recently appended records.
     pub(crate) tails: Arc<TailCaches>,
-    /// Partitions with pending maintenance.
+    /// The partitions that changed since the last round of log maintenance.
     pub(crate) touched: Arc<DirtyPartitions>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) groups: Arc<Groups>,
@@ -130,7 +132,8 @@ impl Publisher {
         self.ended.cancel();
     }
 
-    /// Completes when the quorum has stopped and its last deltas are applied.
+    /// Completes when the metadata quorum has stopped and its last metadata updates have been
+    /// applied to the node.
     pub(crate) async fn ended(&self) {
         self.ended.cancelled().await;
     }
@@ -452,9 +455,10 @@ impl Publisher {
     }
 }
 
-/// Holds back a metadata update's partition changes until the metadata contains this process's
-/// registration, then returns all partitions as changed. Earlier leader and follower roles belong
-/// to the previous process, whose logs this one may lack.
+/// Returns the partition changes of a metadata update that this process may apply. There are none
+/// until the metadata contains this process's broker registration, and at that point all partitions
+/// count as changed. Earlier leader and follower roles belong to the previous process, whose logs
+/// this one may lack.
 fn roles_of_this_process(
     loaded: &LoadedDelta,
     progress: RegistrationProgress,

@@ -301,7 +301,7 @@ impl Components {
         }))
     }
 
-    /// The state of each family of request handlers.
+    /// Builds the state that the request handlers use, one part per API family.
     pub(super) fn apis(&self, diagnostics: &Arc<Diagnostics>, telemetry: &Arc<Telemetry>) -> Apis {
         let Self { base, data_plane, coordinators, membership } = self;
         Apis {

@@ -28,8 +28,8 @@ use tokio::sync::Semaphore;
 /// That many use at most 3 MB.
 const HISTORIES_MAX: usize = 2_000;
 
-/// The maximum number of diagnostics queries that profile client waits concurrently. Each takes
-/// seconds.
+/// The maximum number of diagnostics queries that may concurrently profile what client requests are
+/// waiting for. Each takes seconds.
 const PROFILES_MAX: usize = 4;
 
 /// The components that diagnostics read from.
@@ -56,7 +56,7 @@ pub(crate) struct Diagnostics {
     watches: Semaphore,
 }
 
-/// Cumulative counters from the previous sample.
+/// The values of the cumulative counters at the previous sample of the node's metric history.
 #[derive(Debug, Default)]
 struct PreviousSample {
     at: Option<Monotonic>,
@@ -81,7 +81,8 @@ impl Diagnostics {
         }
     }
 
-    /// Runs a query. Returns `None` if its blocking task failed.
+    /// Runs a diagnostics query and returns its result. Returns `None` if the blocking task that
+    /// ran the query failed.
     pub(crate) async fn query(
         self: &Arc<Self>,
         query: DiagnosticsQuery,

@@ -92,7 +92,7 @@ pub(crate) struct Snapshot {
     pub(crate) failovers: Vec<FailoverStats>,
     /// For each audit destination: the events recorded and dropped.
     pub(crate) audit: Vec<(&'static str, u64, u64)>,
-    /// The highest quota usages.
+    /// The clients, topics and IP addresses with the highest quota usage.
     pub(crate) quotas: Vec<QuotaStats>,
 }
 
@@ -204,7 +204,7 @@ impl Metrics {
 pub enum MetricsFormat {
     /// OpenMetrics 1.0.
     OpenMetrics,
-    /// The older text format, 0.0.4.
+    /// The Prometheus text format, version 0.0.4, which predates OpenMetrics.
     Plain,
 }
 

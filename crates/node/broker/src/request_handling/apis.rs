@@ -58,7 +58,7 @@ use transactions::{
     init_producer_id, list_transactions, txn_offset_commit, write_txn_markers,
 };
 
-/// Handler state, one field per API family.
+/// The state that the request handlers use, with one field per family of Kafka APIs.
 #[derive(Debug)]
 pub(crate) struct Apis {
     pub(crate) records: Arc<RecordsApi>,
@@ -73,7 +73,8 @@ pub(crate) struct Apis {
 
 type Serve = fn(&Apis, &RequestContext, &mut Decoder) -> Result<Reply, DecodeError>;
 
-/// One API: its key, the permission it requires and its handler.
+/// A Kafka API that this node serves: its API key, the permission that it requires and its request
+/// handler.
 pub(crate) struct Api {
     pub(crate) key: ApiKey,
     pub(crate) required_acl: RequiredAcl,

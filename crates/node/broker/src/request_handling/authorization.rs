@@ -49,7 +49,8 @@ fn error_text(refusal: ErrorCode) -> Option<Str> {
 
 /// A request that can be authorized.
 pub(crate) trait Authorize: Rpc {
-    /// Removes the items that the principal is not allowed to access.
+    /// Checks this request against the principal's `permissions` and removes the items, such as
+    /// topics, that are denied. Returns whether the request is allowed, partly allowed or denied.
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision;
 }
 
@@ -57,8 +58,9 @@ pub(crate) trait Authorize: Rpc {
 pub(crate) enum Decision {
     /// The whole request is allowed.
     Allow,
-    /// The denied items were removed from the request and the rest is allowed. The function adjusts
-    /// the response, for example by adding the denied items' errors.
+    /// The request is partly authorized: its denied items were removed and the rest is handled. The
+    /// contained callback then adjusts the response, for example by adding errors for the denied
+    /// items.
     AllowPartial(Amend),
     /// The denied items were removed from the request and the rest is allowed. After it is handled,
     /// the connection is closed without a response.
@@ -205,7 +207,8 @@ impl ResponseFilter {
         self.allows(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// The authorized operations on a resource, as the bit field used in responses.
+    /// Returns the operations that the request's principal may perform on a resource, as the
+    /// authorized-operations bit field of a response.
     fn operations(&self, resource_type: ResourceType, name: &str) -> i32 {
         self.access.operations(self.host, resource_type, name)
     }
@@ -221,7 +224,8 @@ impl ResponseFilter {
     }
 }
 
-/// Removes and returns the items for which `stays` is false. Allocates only if there are any.
+/// Removes and returns the items for which `stays` returns `false`. Allocates only if it removes
+/// any.
 fn remove_denied<T>(items: &mut Vec<T>, mut stays: impl FnMut(&T) -> bool) -> Vec<T> {
     items.extract_if(.., |item| !stays(item)).collect()
 }
@@ -245,7 +249,8 @@ fn topic_name(image: &ClusterImage, name: &Str, id: Uuid) -> Option<Str> {
     image.topic_by_id(TopicId::new(id)).map(|topic| topic.name.as_str().into())
 }
 
-/// Builds a [`Decision::AllowPartial`] that amends the response of `$api`.
+/// Builds a [`Decision::AllowPartial`], which allows part of a request and then modifies its
+/// response of type `$api`.
 macro_rules! amend {
     ($api:ident, |$answer:ident| $change:expr) => {
         $crate::request_handling::authorization::Decision::AllowPartial(Box::new(

@@ -151,7 +151,8 @@ impl Dispatch {
         Answer::Now(Outcome::Close)
     }
 
-    /// Reads the header and finds the API.
+    /// Parses the request header in `frame` and looks up the Kafka API that it names. The body is
+    /// not decoded yet.
     fn open(&self, session: &Session, frame: Bytes) -> Result<ParsedRequest, InvalidRequest> {
         let mut input = Decoder::new(frame);
         let preamble = RequestPreamble::decode(&mut input)
@@ -191,7 +192,7 @@ impl Dispatch {
         Ok(ParsedRequest { context, api, input })
     }
 
-    /// Decodes the body and calls the handler.
+    /// Decodes a request's body and calls the handler of its API.
     fn serve(
         &self,
         session: &mut Session,
@@ -210,7 +211,8 @@ impl Dispatch {
         Ok((context, reply))
     }
 
-    /// Serves a request that may need forwarding or auditing.
+    /// Serves a request that changes cluster state, and so may have to be forwarded to the
+    /// controller or written to the audit log.
     #[cold]
     fn serve_change(
         &self,

@@ -227,9 +227,9 @@ impl ConnectionHandshake for ListenerAuthenticator {
 /// The reason a connection was not authenticated.
 #[derive(Debug)]
 enum AuthError {
-    /// The client was rejected for this reason.
+    /// The client's authentication was rejected. Holds the reason.
     Rejected(String),
-    /// The connection failed or was closed.
+    /// The connection failed or was closed before the client had authenticated.
     Failed(io::Error),
 }
 

@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The ACL operation that an API requires, and the resource type it applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RequiredAcl {
-    /// No permission is required.
+    /// The API requires no ACL permission.
     Nothing,
     /// The API requires this operation on each topic of the request.
     Topic(AclOperation),
@@ -135,7 +135,8 @@ impl Authorizer {
         }));
     }
 
-    /// Captures the current ACLs for one request.
+    /// Captures the ACLs that are currently in force, so that all authorization checks of one
+    /// request use the same ones.
     pub(crate) fn access(
         &self,
         principal: &Principal,
@@ -149,7 +150,8 @@ impl Authorizer {
 }
 
 impl Access {
-    /// Applies the same ACLs to the principal of a forwarded request.
+    /// Creates the authorization state for the original principal of a forwarded request, using the
+    /// same snapshot of the ACLs as `self`.
     pub(crate) fn of(
         &self,
         principal: &Principal,
@@ -164,7 +166,7 @@ impl Access {
         self.required_acl
     }
 
-    /// The published metadata image.
+    /// Returns the snapshot of the cluster metadata that request handlers currently see.
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.current.node_context.image()
     }
@@ -198,7 +200,7 @@ impl Access {
         self.current.rules.operations(&self.asker, host, resource_type, name)
     }
 
-    /// Whether allowed operations are audited too.
+    /// Whether operations that the ACLs allow are also written to the audit log.
     pub(crate) fn audits_uses(&self) -> bool {
         self.current.audit.as_ref().is_some_and(|audit| audit.audits_uses())
     }
@@ -208,7 +210,8 @@ impl Access {
         self.current.audit.iter().for_each(|audit| audit.used(who, action));
     }
 
-    /// Logs and audits a denial, rate-limited.
+    /// Writes a denied operation to the broker's log and to the audit log. Repeats are
+    /// rate-limited.
     pub(crate) fn log_denial(&self, who: &Caller<'_>, action: Action<'_>) {
         let Action { operation, resource_type, name } = action;
         let Caller { principal, host, api } = *who;

@@ -69,7 +69,7 @@ struct Sent {
     frame: Bytes,
 }
 
-/// An API's requests, grouped by the permissions that they need.
+/// Builds the test requests for the API `key`, grouped by the ACL permissions that they need.
 fn requests(world: &World, key: ApiKey, topic_id: Uuid) -> BTreeMap<Vec<RequiredAcl>, Vec<Sent>> {
     let mut by_needs = BTreeMap::<Vec<RequiredAcl>, Vec<Sent>>::new();
     for port in [BROKER, CONTROLLER] {
@@ -89,7 +89,8 @@ fn requests(world: &World, key: ApiKey, topic_id: Uuid) -> BTreeMap<Vec<Required
     by_needs
 }
 
-/// Whether each response has an authorization error. `None` if the connection closed.
+/// Sends `requests` and returns, for each, whether its response has an authorization error. An
+/// entry is `None` if the connection was closed instead.
 async fn refusals(env: Env, requests: Vec<Sent>) -> Vec<Option<bool>> {
     let mut refused = Vec::with_capacity(requests.len());
     for Sent { port, key, version, frame } in requests {
@@ -136,7 +137,7 @@ impl World {
         known.unwrap_or_else(|| self.create(NAME, 1, &[])).uuid()
     }
 
-    /// Waits until the group has a coordinator.
+    /// Waits until the group that the test requests name has a coordinator.
     fn begin_group(&self) {
         self.talk(|env| async move {
             let find = || wire::FindCoordinatorRequest {

@@ -60,7 +60,7 @@ async fn write(client: &mut Client, topic: &str, records: Bytes) {
     assert_eq!(found.error_code, ErrorCode::NONE);
 }
 
-/// The bytes of a partition from an offset on.
+/// Fetches the raw record batches of a partition of `topic`, starting at `offset`.
 async fn read(client: &mut Client, topic: &str, offset: i64) -> Bytes {
     let request = FetchRequest {
         replica_id: -1,
@@ -100,7 +100,8 @@ fn move_to(path: &str, topic: &str, partitions: &[i32]) -> AlterReplicaLogDirsRe
     }
 }
 
-/// Each directory's error code and replicas: `topic-N`, or `topic-N+lag` for a future replica.
+/// Sends DescribeLogDirs and returns each log directory's path, error code and replicas. A replica
+/// is shown as `topic-N`, or as `topic-N+lag` if it is a future replica.
 async fn dirs(client: &mut Client) -> Vec<(String, i16, Vec<String>)> {
     let request = DescribeLogDirsRequest { topics: None, ..DescribeLogDirsRequest::default() };
     let response = client.call(request, 5).await;
@@ -412,7 +413,8 @@ fn moves_between_directories_share_the_rate_that_is_asked_for() {
     assert!(text.contains("bytes_per_second{throttle=\"log_dirs\"} 1000000"), "{text}");
 }
 
-/// After a crash during a move, the complete replica is served from exactly one directory.
+/// After a crash while a replica moves between log directories, the complete replica must be served
+/// from exactly one directory.
 #[test]
 fn a_move_survives_a_crash_after_every_change_of_the_disk() {
     // Every acknowledged record is durable.
@@ -475,7 +477,7 @@ fn a_move_survives_a_crash_after_every_change_of_the_disk() {
     assert!(resumed > 0, "a move that was cut off goes on");
 }
 
-/// Whether the topic's replica ends up in `target` with all its records.
+/// Whether the test topic's replica ends up in the log directory `target` with all its records.
 fn finishes(world: &World, target: &str) -> bool {
     world.run_for(Duration::from_secs(2));
     let target = target.to_owned();

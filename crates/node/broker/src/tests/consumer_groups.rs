@@ -61,7 +61,7 @@ fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// A heartbeat, optionally with the member's owned partitions.
+/// Builds a ConsumerGroupHeartbeat request, optionally listing the partitions that the member owns.
 fn report(
     member: &str,
     last: &ConsumerGroupHeartbeatResponse,

@@ -41,8 +41,8 @@ fn code(response: &FetchResponse) -> ErrorCode {
     response.responses[0].partitions[0].error_code
 }
 
-/// Checks that the other partition is readable and writable, the damaged one is writable, and the
-/// directory is online.
+/// Checks that the node keeps working after one partition's log was damaged. The undamaged
+/// partition must be readable and writable, the damaged one writable, and the log directory online.
 fn all_else_goes_on(world: &World) {
     assert_eq!(values(&read(world, "good", 0), 0, 0), ["fine"]);
     let codes = world.talk(|env| async move {

@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
 
-/// The disk of a node that has one record in each topic and was stopped.
+/// Starts a node, writes one record to each test topic, stops the node and returns its simulated
+/// disk.
 fn written(dirs: &[&str], options: &[(&str, &str)]) -> SimDisk {
     let world = World::with_dirs(dirs, options);
     for topic in TOPICS {
@@ -25,7 +26,8 @@ fn written(dirs: &[&str], options: &[(&str, &str)]) -> SimDisk {
     world.stopped()
 }
 
-/// Starts a node with a seed that yields different ids than earlier starts on this disk.
+/// Starts a node on `disk`. Its random number generator is seeded so that it generates other ids
+/// than earlier starts on this disk did.
 fn start(disk: SimDisk, dirs: &[&str], options: &[(&str, &str)]) -> Result<World, StartError> {
     let seed = files(&disk).values().map(|content| content.len() as u64).sum();
     let random = Arc::new(SimRandom::new(seed));
@@ -67,7 +69,7 @@ fn format_new(disk: &SimDisk, path: &str, id: u64) {
     LogDirectory::format(disk, Path::new(path), &meta).unwrap();
 }
 
-/// The contents of every file.
+/// Returns the contents of every file on a simulated disk, by path.
 fn files(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let (mut found, mut dirs) = (BTreeMap::new(), vec![dir("/")]);
     while let Some(dir) = dirs.pop() {
@@ -82,7 +84,8 @@ fn files(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Returns the startup error, and checks that no file changed.
+/// Starts a node that is expected to fail, checks that no file on `disk` changed, and returns the
+/// startup error.
 #[track_caller]
 fn refusal(disk: &SimDisk, dirs: &[&str], options: &[(&str, &str)]) -> String {
     let before = files(disk);

@@ -13,7 +13,7 @@ use keld_wire::FetchFilter;
 /// filter's scan, some span reads, and one is too large to scan.
 const LENGTHS: [usize; 10] = [10, 10, 90_000, 90_000, 200_000, 10, 1_100_000, 10, 40_000, 10];
 
-/// The batches that contain the search term.
+/// The indexes of the test batches that contain the text that the fetch filter searches for.
 const HITS: [usize; 3] = [1, 4, 8];
 
 fn world() -> World {

@@ -43,7 +43,7 @@ fn world() -> World {
     world
 }
 
-/// Asks for the coordinator until there is one.
+/// Repeats FindCoordinator until `group` has a coordinator.
 pub(super) async fn found(client: &mut Client, group: &str) {
     for _ in 0..1_000 {
         let request = FindCoordinatorRequest {
@@ -586,8 +586,8 @@ fn commit_that_cannot_be_written_is_refused_and_not_seen() {
     });
 }
 
-/// The partition of `__consumer_offsets` for group `g`, given an in-sync follower that never
-/// fetches, so that no append is committed.
+/// A test fixture in which no offset commit of group `g` can complete, because its partition of
+/// `__consumer_offsets` has an in-sync follower that never fetches.
 struct Lagging {
     partition: std::sync::Arc<keld_replication::Partition>,
     registration: PartitionRegistration,

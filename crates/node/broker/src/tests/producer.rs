@@ -13,11 +13,11 @@ use std::time::Duration;
 
 /// `retry.backoff.ms` of Kafka's clients.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The delay between records.
+/// The delay between two records of the test producer.
 const PAUSE: Duration = Duration::from_millis(2);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// When records of one partition were acknowledged.
+/// The times at which the test producer's records for one partition were acknowledged.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Acknowledged(Arc<Mutex<Vec<Duration>>>);
 
@@ -97,7 +97,8 @@ impl Producer {
         }
     }
 
-    /// The error code and leader hint, or `None` if the broker does not respond.
+    /// Sends a Produce request to the broker `leader`. Returns the error code and the id of the
+    /// current leader that the response names, or `None` if the broker does not respond.
     async fn send(&self, leader: i32) -> Option<(ErrorCode, i32)> {
         use wire::produce_request as request;
         let build = |version: i16| {

@@ -45,7 +45,7 @@ impl Quorum {
         Self { simulation, nodes: BTreeMap::new(), is_static, options: options.to_vec() }
     }
 
-    /// Three static voters, started.
+    /// Starts a simulated metadata quorum of three statically configured voters.
     fn started(seed: u64, options: &[(&'static str, &'static str)]) -> Self {
         let mut quorum = Self::new(seed, true, options);
         for id in 1..=3 {

@@ -35,7 +35,8 @@ fn world() -> (World, Arc<SlowReads>) {
     (world, made.unwrap())
 }
 
-/// Fails all reads of the second directory's partition after the first `skip`.
+/// Makes disk reads of the partition in the second log directory fail, after the first `skip` reads
+/// have succeeded.
 fn break_reads(world: &World, skip: u64) {
     world.process.disk().inject(DiskFault {
         operation: Some(DiskOperation::Read),

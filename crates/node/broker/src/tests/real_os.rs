@@ -32,7 +32,7 @@ async fn connect(env: &Env, node: &Node) -> super::support::Client {
     super::support::Client::over(env.network.connect(address).await.unwrap())
 }
 
-/// Half a megabyte that does not compress.
+/// Generates half a megabyte of incompressible test data from the random `seed`.
 fn large(seed: u64) -> Bytes {
     let mut random = keld_env::sim::SplitMix::new(seed);
     let text: String = (0..500_000).map(|_| char::from(b'a' + random.below(26) as u8)).collect();

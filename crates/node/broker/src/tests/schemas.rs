@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// A registry that knows `good`, and learns `new` by catching up after a delay.
+/// A fake schema registry. It accepts the value `good` at once, and the value `new` only after it
+/// has caught up, which takes a delay.
 #[derive(Debug)]
 struct FakeRegistry {
     env: Env,

@@ -96,7 +96,8 @@ struct Served {
     api: Arc<SharesApi>,
 }
 
-/// Acquired ranges: first offset, last offset and delivery count.
+/// The offset ranges that a share fetch acquired, each as first offset, last offset and delivery
+/// count.
 type AcquiredRanges = Vec<(i64, i64, i16)>;
 
 impl Served {

@@ -34,7 +34,7 @@ use std::time::Duration;
 const SEEDS: u64 = 30;
 /// The first seed to simulate, unless the environment variable `KELD_SIM_BASE` is set.
 const BASE: u64 = 1;
-/// Threads that run seeds.
+/// The number of threads that run simulations in parallel, each with a different random seed.
 const THREADS: usize = 2;
 
 fn variable(name: &str) -> Option<u64> {
@@ -42,7 +42,7 @@ fn variable(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// Runs one seed of a simulation.
+/// A function that runs a simulation with the given random seed.
 type Scenario = fn(u64) -> Result<Report, Box<Failure>>;
 
 /// Runs the simulation for one seed and reports a panic as a failure.
@@ -55,7 +55,8 @@ fn run_caught(scenario: Scenario, seed: u64) -> Result<Report, Box<Failure>> {
     })
 }
 
-/// Runs seeds on several threads, to the end or until three failed.
+/// Runs `scenario` once for each random seed in `seeds`, on several threads. Stops early once three
+/// runs have failed.
 fn run_seeds(scenario: Scenario, seeds: std::ops::Range<u64>) -> (Vec<Report>, Vec<Failure>) {
     let next = AtomicU64::new(seeds.start);
     let reports = Mutex::new(Vec::new());

@@ -105,7 +105,8 @@ impl World {
         Self::try_in(disk, dirs, options, Env::clone)
     }
 
-    /// Starts a node whose environment is wrapped by `seen`.
+    /// Starts a test node on `disk`. The callback `seen` receives the simulated I/O environment and
+    /// returns the one that the node uses.
     pub(super) fn try_in(
         disk: SimDisk,
         dirs: &[&str],
@@ -176,7 +177,7 @@ impl World {
     }
 }
 
-/// A raw protocol connection.
+/// A test client that sends raw Kafka protocol requests over one connection.
 pub(super) struct Client {
     stream: Box<dyn Stream>,
     next_correlation_id: i32,

@@ -25,7 +25,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    /// One record for a partition of `t`.
+    /// Builds a transactional Produce request with one record for partition `index` of topic `t`.
     pub(super) fn write(&self, index: i32, sequence: i32, value: &str) -> wire::ProduceRequest {
         use wire::produce_request as request;
         let producer = BatchProducer {
@@ -237,7 +237,7 @@ impl Served {
         seen(&answer.responses[0].partitions[0])
     }
 
-    /// The last stable offset.
+    /// Queries the test partition's last stable offset with ListOffsets.
     fn end_offset(&self) -> i64 {
         use wire::list_offsets_request as request;
         let partition = request::ListOffsetsPartition { timestamp: -1, ..Default::default() };

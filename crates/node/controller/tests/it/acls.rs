@@ -18,7 +18,8 @@ fn acl(name: &str, operation: AclOperation) -> Acl {
     }
 }
 
-/// Creates `acls` and returns the error codes and the number of records.
+/// Sends a CreateAcls command for `acls`. Returns the error codes and the number of metadata
+/// records generated.
 fn create(cluster: &mut Cluster, acls: &[Acl]) -> (Vec<ErrorCode>, usize) {
     let creations = acls.iter().map(Acl::to_creation).collect();
     let request = CreateAclsRequest { creations, ..Default::default() };

@@ -25,7 +25,8 @@ pub(crate) struct Cluster {
     incarnation: u64,
     /// Wall-clock time in Unix milliseconds.
     pub(crate) wall_ms: i64,
-    /// Monotonic time.
+    /// The test cluster's current monotonic time, which is passed to the controller with each
+    /// command.
     pub(crate) now: Duration,
 }
 
@@ -44,7 +45,8 @@ pub(crate) fn bootstrap(elr: bool) -> Vec<VersionedRecord> {
 }
 
 impl Cluster {
-    /// A cluster with only the bootstrap records.
+    /// Creates a test cluster whose metadata holds only the bootstrap records. `elr` enables
+    /// eligible leader replicas.
     pub(crate) fn empty(elr: bool, options: &[(&str, &str)]) -> Self {
         let mut properties = Properties::default();
         for (name, value) in [
@@ -77,7 +79,7 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster with one unfenced broker.
+    /// Creates a test cluster with one unfenced broker. `elr` enables eligible leader replicas.
     pub(crate) fn ready(elr: bool, options: &[(&str, &str)]) -> Self {
         let mut cluster = Self::empty(elr, options);
         let broker = cluster.register(-1);

@@ -9,7 +9,8 @@ use keld_wire::messages::alter_user_scram_credentials_request::{
 };
 use keld_wire::messages::{AlterClientQuotasRequest, AlterUserScramCredentialsRequest};
 
-/// Alters quotas and returns the error code and the number of records.
+/// Sends an AlterClientQuotas command. Returns the error code and the number of metadata records
+/// generated.
 fn alter(
     cluster: &mut Cluster,
     entity: &[(&str, Option<&str>)],

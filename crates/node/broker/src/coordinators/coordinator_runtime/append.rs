@@ -61,7 +61,7 @@ pub(super) fn batch(
     builder.finish_batch().map_err(refused)
 }
 
-/// Converts a codec id from the configuration.
+/// Converts a numeric compression codec id from the configuration to a `Compression`.
 pub(crate) fn compression_of(codec: i32) -> Compression {
     match codec {
         1 => Compression::Gzip,

@@ -9,9 +9,9 @@ use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// The metadata log offset of the last change that can affect group assignments: a topic was
-/// created, deleted, expanded or moved to other racks, or ACLs changed, which decide the topics
-/// that a regex subscription may match.
+/// The metadata log offset of the last change that can affect group assignments. Such a change
+/// creates, deletes or expands a topic, or moves it to other racks. ACL changes count too, because
+/// ACLs decide which topics a regex subscription may match.
 #[derive(Debug)]
 pub(super) struct TopicsVersion(AtomicI64);
 
@@ -42,7 +42,8 @@ fn have_topics_changed(loaded: &LoadedDelta) -> bool {
         })
 }
 
-/// A snapshot of the metadata and configuration for a group shard.
+/// A snapshot of the cluster metadata and the node's configuration, as the group coordinator reads
+/// them.
 #[derive(Debug)]
 pub(super) struct Metadata {
     topics_version: i64,

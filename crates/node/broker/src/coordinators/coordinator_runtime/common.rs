@@ -15,24 +15,26 @@ pub(crate) struct DriverOptions<M> {
     pub(crate) topic: TopicName,
     /// The id of this broker.
     pub(crate) local: BrokerId,
-    /// The compression codec for appended batches.
+    /// The compression codec for the batches that a coordinator appends to its internal topic.
     pub(crate) compression: Compression,
-    /// Bytes per read while loading a log.
+    /// The number of bytes per read while a coordinator replays a partition of its internal topic.
     pub(crate) load_bytes: usize,
-    /// Creates an empty state machine.
+    /// Creates an empty coordinator state machine for one partition of the coordinator's internal
+    /// topic.
     pub(crate) make: Box<dyn Fn() -> M + Send + Sync>,
 }
 
-/// The options, notifications and counters that a coordinator's shards share.
+/// The options, notifications and counters that all shards of a coordinator share. A shard serves
+/// one partition of the coordinator's internal topic.
 pub(crate) struct Common<M> {
     pub(super) env: Env,
     pub(super) options: DriverOptions<M>,
-    /// The next unused token. A token matches a coordinator's reply to the request that waits for
-    /// it.
+    /// The next unused reply token. A reply token is a number that matches a coordinator's reply to
+    /// the request that waits for it.
     pub(super) next_token: AtomicU64,
     /// Wakes the coordinator's timer task when a shard's next deadline moves earlier.
     pub(super) deadline_changed: Notify,
-    /// Notified when a shard has finished loading.
+    /// Notified when a coordinator has finished loading one partition of its internal topic.
     pub(crate) loaded: Notify,
     /// Rate limit for logging failed appends, because clients retry immediately.
     pub(super) refused: LogRateLimiter,

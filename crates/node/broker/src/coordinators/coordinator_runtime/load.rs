@@ -16,7 +16,7 @@ use keld_types::{Backoff, Offset, ProducerId};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Why a log cannot be read.
+/// The reason why a coordinator cannot load a partition of its internal topic.
 #[derive(Debug, thiserror::Error)]
 enum LoadError {
     #[error(transparent)]
@@ -30,7 +30,8 @@ enum LoadError {
 }
 
 impl LoadError {
-    /// Whether the log stays unavailable until the node restarts.
+    /// Whether this load error is permanent, meaning that the partition's log stays unavailable
+    /// until the node restarts.
     fn is_final(&self) -> bool {
         match self {
             Self::Offline => true,

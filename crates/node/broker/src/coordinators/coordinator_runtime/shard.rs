@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// One partition of a coordinator's topic that this node leads.
+/// A coordinator shard: the coordinator's state for one partition of its internal topic that this
+/// node leads.
 pub(crate) struct Shard<M: CoordinatorMachine> {
     index: PartitionIndex,
     partition: Arc<Partition>,
@@ -19,7 +20,8 @@ pub(crate) struct Shard<M: CoordinatorMachine> {
     state: Mutex<State<M>>,
 }
 
-/// The requests waiting for a reply.
+/// The requests that wait for a coordinator's reply: the channel on which to send each reply, by
+/// the token that identifies the request.
 type Waiting<R> = BTreeMap<ReplyToken, oneshot::Sender<R>>;
 
 /// The lifecycle state of a coordinator shard.
@@ -29,12 +31,12 @@ type Waiting<R> = BTreeMap<ReplyToken, oneshot::Sender<R>>;
 ///    └──────────────────↑
 /// ```
 enum State<M: CoordinatorMachine> {
-    /// The shard's log is being replayed. Holds the topics deleted in the meantime, which are
-    /// applied after the load.
+    /// The coordinator is replaying the log of this partition of its internal topic. Holds the
+    /// topics deleted in the meantime, whose deletion is applied after the load.
     Loading(Vec<(TopicName, TopicId)>),
     Serving(Box<Serving<M>>),
-    /// The shard no longer serves requests, because its partition's leader or leader epoch changed
-    /// or its log is gone.
+    /// The coordinator no longer serves requests for this partition of its internal topic, because
+    /// the leader or leader epoch changed or the log is gone.
     Unloaded,
 }
 
@@ -43,7 +45,8 @@ struct Serving<M: CoordinatorMachine> {
     waiting: Waiting<M::Reply>,
     /// The last high watermark that was reported to the coordinator's state machine.
     committed: Offset,
-    /// Whether a task is waiting for the high watermark.
+    /// Whether a background task is already waiting for the high watermark of this coordinator
+    /// partition to advance.
     is_watching: bool,
 }
 
@@ -98,7 +101,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts serving after the load, unless the shard was unloaded meanwhile.
+    /// Starts serving requests with `machine`, the coordinator state replayed from the log. Does
+    /// nothing if the coordinator shard was unloaded during the replay.
     pub(super) fn loaded(self: &Arc<Self>, common: &Arc<Common<M>>, mut machine: M) {
         let mut state = self.state();
         let State::Loading(deleted) = &mut *state else { return };
@@ -118,8 +122,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         *state = State::Serving(serving);
     }
 
-    /// Marks the shard as unloaded because its log is offline or deleted. It rejects requests until
-    /// the next leader epoch.
+    /// Marks the coordinator shard as unloaded because its log is offline or deleted. The shard
+    /// rejects requests until the partition's next leader epoch.
     pub(super) fn cannot_load(&self) {
         *self.state() = State::Unloaded;
     }
@@ -128,7 +132,7 @@ impl<M: CoordinatorMachine> Shard<M> {
         matches!(*self.state(), State::Loading(_))
     }
 
-    /// Unloads the shard and fails all waiting and future requests.
+    /// Unloads this coordinator shard and fails all its waiting and future requests.
     pub(super) fn unload(&self, common: &Common<M>) {
         let before = std::mem::replace(&mut *self.state(), State::Unloaded);
         if let State::Serving(mut serving) = before {
@@ -137,7 +141,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         }
     }
 
-    /// Hands a request to the coordinator.
+    /// Passes a request to the state machine of this coordinator shard and returns the immediate or
+    /// pending reply.
     pub(crate) fn ask(
         self: &Arc<Self>,
         common: &Arc<Common<M>>,
@@ -217,7 +222,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         common.deadline_changed.notify_one();
     }
 
-    /// Fires the expired timers and returns the next deadline.
+    /// Fires the expired timers of this coordinator shard and returns the deadline of its next
+    /// timer.
     pub(super) fn fire_due(self: &Arc<Self>, common: &Arc<Common<M>>) -> Option<Duration> {
         let mut state = self.state();
         let State::Serving(serving) = &mut *state else { return None };
@@ -271,7 +277,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         }
     }
 
-    /// The high watermark, if it advanced and the state machine is waiting for it.
+    /// Returns the partition's high watermark if it has advanced since the last call and the
+    /// coordinator's state machine has uncommitted records. Returns `None` in all other cases.
     fn new_high_watermark(&self, serving: &mut Serving<M>) -> Option<Offset> {
         if !serving.machine.has_uncommitted() {
             return None;
@@ -295,7 +302,8 @@ impl<M: CoordinatorMachine> Shard<M> {
     }
 }
 
-/// Follows the high watermark while the shard has uncommitted records.
+/// Reports each advance of the high watermark to a coordinator shard, for as long as the shard has
+/// uncommitted records.
 async fn watch_commits<M: CoordinatorMachine>(
     common: Arc<Common<M>>,
     shard: Arc<Shard<M>>,

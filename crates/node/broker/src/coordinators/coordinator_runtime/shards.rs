@@ -91,7 +91,8 @@ impl<M: CoordinatorMachine> Shards<M> {
         }
     }
 
-    /// Unloads all shards and fails their waiting requests.
+    /// Unloads the coordinator's state for every partition of its internal topic, and fails the
+    /// waiting requests.
     pub(super) fn unload_all(&self) {
         self.all().into_iter().for_each(|shard| self.unload(shard.index()));
     }

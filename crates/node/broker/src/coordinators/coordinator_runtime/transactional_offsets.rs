@@ -23,8 +23,8 @@ impl Groups {
         Some(Arc::clone(shard.partition()))
     }
 
-    /// Handles TxnOffsetCommit for existing partitions. `write` appends the offsets as a batch of
-    /// the producer's transaction.
+    /// Handles a TxnOffsetCommit request whose partitions are known to exist. The callback `write`
+    /// appends the offsets as a batch of the producer's transaction.
     pub(crate) fn commit_in_transaction(
         &self,
         request: &TxnOffsetCommitRequest,

@@ -17,12 +17,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The fixed cost of one partition in a write of share state. Each of its state batches adds 1. The
-/// total is limited to `WEIGHT_MAX`, so that the write fits in one record batch.
+/// The weight of one partition when the size of a share state write is estimated. Each of the
+/// partition's state batches adds 1 more. A write's total weight is limited to `WEIGHT_MAX`, so
+/// that it fits in one record batch.
 const PARTITION_WEIGHT: usize = 8;
 const WEIGHT_MAX: usize = 10_000;
 
-/// An operation on one partition, with its index in the request.
+/// An operation on the stored state of one share partition, preceded by that partition's index in
+/// the request and its id.
 type Placed = (usize, TopicIdPartition, ShareStateOperation);
 
 /// This node's share coordinator.
@@ -153,7 +155,8 @@ impl ShareStates {
     }
 }
 
-/// Splits a shard's operations into groups that each fit in one write.
+/// Splits the share state operations for one partition of `__share_group_state` into lists that
+/// each fit in one write.
 fn batches(placed: Vec<Placed>) -> Vec<Vec<Placed>> {
     let mut batches: Vec<Vec<Placed>> = Vec::new();
     let mut room = 0;

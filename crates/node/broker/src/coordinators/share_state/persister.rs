@@ -30,7 +30,7 @@ const CONNECTIONS: usize = 4;
 /// The initial backoff before a share coordinator request is retried. It doubles after each
 /// attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
-/// The maximum backoff.
+/// The maximum backoff before a share coordinator request is retried.
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// Reads and writes share partition state through its coordinator.
@@ -128,7 +128,8 @@ impl Persister {
         R::respond(asked.into_iter().map(|(id, _)| id).zip(answers).collect())
     }
 
-    /// Whether the error is retriable.
+    /// Whether a share coordinator request for `partition` that failed with `code` should be
+    /// retried.
     fn is_retriable(&self, code: ErrorCode, partition: TopicIdPartition) -> bool {
         match code {
             ErrorCode::COORDINATOR_NOT_AVAILABLE
@@ -145,8 +146,8 @@ impl Persister {
         }
     }
 
-    /// Makes one attempt, without retries, to send partitions to their current share coordinators.
-    /// `open` holds the indexes in `asked` of the partitions to send.
+    /// Makes one attempt, without retries, to send each share partition's request to its current
+    /// share coordinator. `open` holds the indexes in `asked` of the requests to send.
     async fn ask_once<R: StateApi>(
         &self,
         group: &Str,
@@ -198,7 +199,8 @@ fn refused(code: ErrorCode, count: usize) -> Vec<ShareStateResult> {
     vec![ShareStateResult::refused(code, why(code)); count]
 }
 
-/// Reorders another broker's results to match the request.
+/// Reorders the per-partition results from a remote share coordinator to match the order of the
+/// partitions in the request.
 fn in_order<A>(
     answers: Vec<(TopicIdPartition, ShareStateResult)>,
     asked: impl Iterator<Item = (TopicIdPartition, A)>,

@@ -13,15 +13,16 @@ use keld_wire::messages::{
 };
 use keld_wire::{Rpc, Str};
 
-/// A request for the state of share partitions.
+/// A request to the share coordinator, such as ReadShareGroupState or WriteShareGroupState, with
+/// conversions to and from its per-partition data.
 pub(crate) trait StateApi: Rpc + Send {
-    /// The request data of one partition.
+    /// The part of a share coordinator request that concerns one partition.
     type PartitionRequest: Clone + Send + Sync + 'static;
 
     /// Splits the request into its group id and its per-partition data, in request order.
     fn into_partitions(self) -> (Str, Vec<(TopicIdPartition, Self::PartitionRequest)>);
 
-    /// Builds a request for these partitions.
+    /// Builds a share coordinator request from a group id and per-partition data.
     fn from_partitions(
         group: &Str,
         partitions: Vec<(TopicIdPartition, Self::PartitionRequest)>,

@@ -13,8 +13,8 @@ use keld_shares::DeadLetter;
 pub(super) struct Backlog {
     waiting: Vec<DeadLetter>,
     is_draining: bool,
-    /// The idempotent producer's state, kept between writer tasks so that a share partition keeps
-    /// using one producer id.
+    /// The state of the idempotent producer that writes dead-letter records. It is kept between
+    /// writer tasks, so that a share partition keeps using one producer id.
     session: Option<Session>,
 }
 

@@ -34,13 +34,14 @@ const DELIVERIES: &str = "__dlq.errors.delivery.count";
 const MESSAGE: &str = "__dlq.errors.message";
 const OWN: [&str; 6] = [TOPIC, PARTITION, OFFSET, GROUP, DELIVERIES, MESSAGE];
 
-/// Batch size at which a new batch is started.
+/// The size in bytes at which a batch of dead-letter records is closed and a new one is started.
 const BATCH_BYTES: usize = 256 << 10;
-/// Bytes per read of the original records.
+/// The number of bytes per log read when loading the records that are to be dead-lettered.
 const READ_BYTES: usize = 1 << 20;
 /// Maximum attempts to write one batch to the dead-letter topic while the errors are retriable.
 const TRIES_MAX: u32 = 8;
-/// The initial backoff. It doubles after each attempt.
+/// The initial backoff before a write to the dead-letter topic is retried. It doubles after each
+/// attempt.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 
 /// A group's dead-letter queue settings.
@@ -231,8 +232,9 @@ impl Writer<'_> {
         headers
     }
 
-    /// Reads the records to be dead-lettered from offset `first`, up to `last` or the size limit of
-    /// one read. The result is empty if they were deleted.
+    /// Reads the records to be dead-lettered from offset `first` up to `last`, or until the size
+    /// limit of one read is reached. The result is empty if the records have been deleted from the
+    /// log.
     async fn originals(&self, first: Offset, last: Offset) -> BTreeMap<Offset, Record> {
         let request = ReadRequest {
             offset: first,
@@ -291,7 +293,8 @@ impl Writer<'_> {
 }
 
 impl Session {
-    /// Advances the producer's sequence number by `count` records. Returns `None` if it overflows.
+    /// Advances the producer's sequence number by `count` records. Returns `None` if the sequence
+    /// number overflows.
     fn after(mut self, count: i64) -> Option<Self> {
         let count = i32::try_from(count).ok()?;
         self.producer.base_sequence = self.producer.base_sequence.checked_add(count)?;

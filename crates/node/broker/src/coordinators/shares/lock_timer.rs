@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// No deadline.
+/// The deadline value which means that the timer for acquisition locks is not set.
 const NEVER: u64 = u64::MAX;
 
-/// A timer for the earliest acquisition lock expiry over all share partitions. Acquiring records
-/// sets it, and one task waits for it.
+/// A timer that fires when the earliest acquisition lock of any share partition expires. It is set
+/// when a member acquires records, and one background task waits for it.
 #[derive(Debug)]
 pub(super) struct LockTimer {
     /// The timer's deadline, in nanoseconds of the monotonic clock.
@@ -24,7 +24,7 @@ impl Default for LockTimer {
 }
 
 impl LockTimer {
-    /// Moves the deadline to `at` if that is earlier.
+    /// Moves the timer's deadline to `at`, if `at` is earlier than the current deadline.
     pub(super) fn set(&self, at: Option<Monotonic>) {
         let Some(at) = at else { return };
         let at = u64::try_from(at.as_nanos()).unwrap_or(NEVER);
@@ -39,7 +39,8 @@ impl LockTimer {
         self.at.store(NEVER, Ordering::Release);
     }
 
-    /// Waits for the deadline.
+    /// Waits until the timer's deadline, which is the earliest expiry of a share group's
+    /// acquisition lock.
     pub(super) async fn ring(&self, clock: &dyn Clock) {
         loop {
             let at = Duration::from_nanos(self.at.load(Ordering::Acquire));

@@ -38,17 +38,19 @@ pub(crate) struct Fetch {
     pub(crate) settings: ShareSettings,
     pub(crate) partitions: Vec<TopicIdPartition>,
     pub(crate) records_max: i64,
-    /// Whether `records_max` must never be exceeded.
+    /// Whether the share fetch's record limit, `records_max`, is a hard limit that must never be
+    /// exceeded.
     pub(crate) is_strict: bool,
     /// The number of records per acquired offset range in a ShareFetch response.
     pub(crate) lot_size: i64,
     pub(crate) bytes_min: usize,
     pub(crate) bytes_max: usize,
-    /// The end of the wait for records.
+    /// The time at which the share fetch stops waiting for records.
     pub(crate) deadline: Monotonic,
 }
 
-/// The result for one partition: the acquired offset ranges and the batches that contain them.
+/// The result of a share fetch for one partition: the acquired offset ranges and the record batches
+/// that contain them.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub(crate) partition: TopicIdPartition,
@@ -104,14 +106,15 @@ impl Shares {
         self.sessions.update_session(request, added, forgotten)
     }
 
-    /// Closes a member's session and releases its acquired records.
+    /// Closes a share group member's share session and releases the records that the member has
+    /// acquired.
     pub(crate) fn end_session(&self, group: &GroupId, member: &MemberId) {
         if self.sessions.end(group, member) {
             self.release(group, member, SessionEnd::Clean);
         }
     }
 
-    /// Closes the sessions of a closed connection.
+    /// Closes the share sessions that belong to a client connection that has closed.
     pub(crate) fn closed(&self, connection_id: u64) {
         for (group, member) in self.sessions.end_of_connection(connection_id) {
             self.release(&group, &member, SessionEnd::Lost);
@@ -169,7 +172,7 @@ impl Shares {
         Ok(shared)
     }
 
-    /// Applies a member's acknowledgements.
+    /// Applies a share group member's acknowledgements of the records that it acquired.
     pub(crate) fn acknowledge(
         &self,
         (group, member): (&GroupId, &MemberId),
@@ -188,8 +191,8 @@ impl Shares {
         }
     }
 
-    /// Acquires records for a member, waiting if there are none. Returns only partitions with
-    /// records or an error.
+    /// Acquires records for a share group member, waiting if there are none. Returns only the
+    /// partitions with records or an error.
     pub(crate) async fn fetch(&self, fetch: Fetch) -> Vec<Fetched> {
         let (node_context, clock) =
             (&self.common.node_context, &self.common.node_context.env.clock);
@@ -282,7 +285,8 @@ impl Shares {
             .map_or(0, |bytes| fetch.bytes_min.saturating_sub(bytes))
     }
 
-    /// Registers the waiter with every partition. Returns `false` if there is already enough data.
+    /// Registers `waiter` to be woken when any partition of a share fetch has more data. Returns
+    /// `false` if there is already enough data, so that the fetch need not wait.
     fn watch_all(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> bool {
         self.available_bytes(fetch, waiter).is_some_and(|bytes| bytes < fetch.bytes_min)
     }
@@ -322,7 +326,7 @@ impl Shares {
         });
     }
 
-    /// Releases records whose locks expire, until the node stops.
+    /// Releases share group records when their acquisition locks expire. Runs until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let Common { node_context, alarm, .. } = &*self.common;
         loop {

@@ -20,22 +20,23 @@ pub(super) struct StoredBatch {
     pub(super) records: usize,
 }
 
-/// The batches read from an offset on.
+/// The result of one log read for a share fetch: the record batches from the requested offset on,
+/// and the log's bounds at that time.
 #[derive(Debug)]
 pub(super) struct ReadBatches {
     pub(super) batches: Vec<StoredBatch>,
-    /// How far the partition could be read at the time of the read. A fetch passes this on when it
-    /// waits for new records.
+    /// The position up to which the partition was readable during this read. A share fetch that
+    /// then waits for new records waits for the partition to advance beyond it.
     pub(super) seen: Seen,
     pub(super) log_start: Offset,
 }
 
-/// Why nothing was read.
+/// The reason why a log read for a share fetch returned no batches.
 #[derive(Debug)]
 pub(super) enum ReadError {
-    /// The range is not in the page cache.
+    /// The read would have to wait for the disk, because this file range is not in the page cache.
     Cold(CacheMiss),
-    /// The offset is outside the log.
+    /// The requested offset is outside the log, whose offsets range from `start` to `end`.
     OutOfRange {
         start: Offset,
         end: Offset,
@@ -43,7 +44,8 @@ pub(super) enum ReadError {
     Refused(ErrorCode),
 }
 
-/// Reads without waiting for the disk.
+/// Reads record batches from a partition's log for a share fetch. Fails instead of waiting for the
+/// disk if they are not in the page cache.
 pub(super) fn read(partition: &Partition, request: &ReadRequest) -> Result<ReadBatches, ReadError> {
     let read = partition.read(request, Waiting::Refused).map_err(|error| match error {
         PartitionError::Log(LogError::Cold { spot, .. }) => ReadError::Cold(spot),
@@ -124,7 +126,8 @@ impl AbortedFilter {
         Self { to_come: transactions, producers: Vec::new() }
     }
 
-    /// Whether a batch belongs to an aborted transaction. Batches must be passed in order.
+    /// Whether a record batch belongs to an aborted transaction. Must be called for the batches in
+    /// offset order.
     fn has(&mut self, header: &BatchHeader) -> bool {
         while let Some(next) = self.to_come.pop_if(|it| it.first_offset <= header.last_offset()) {
             self.producers.push(next.producer_id);

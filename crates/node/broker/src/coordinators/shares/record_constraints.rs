@@ -56,7 +56,8 @@ pub(super) fn record_constraints(
     Ok(record_constraints)
 }
 
-/// A record's earliest delivery time. A missing or invalid header means no delay.
+/// Returns a record's earliest delivery time, in Unix milliseconds, from its `keld-deliver-at`
+/// header. A missing or invalid header means no delay.
 fn time_of(record: &Record) -> i64 {
     let header = record.headers.iter().rfind(|header| header.key == DELIVER_AT);
     let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());

@@ -9,10 +9,10 @@ const FIRST: i32 = 0;
 /// The share session epoch with which a request closes its session.
 const LAST: i32 = -1;
 
-/// A member of a group.
+/// Identifies a member of a share group by its group id and member id.
 pub(super) type Member = (GroupId, MemberId);
 
-/// The session fields of a request.
+/// The fields of a ShareFetch or ShareAcknowledge request that identify its share session.
 #[derive(Debug)]
 pub(crate) struct SessionRequest {
     pub(crate) group: GroupId,
@@ -46,7 +46,7 @@ struct Session {
     partitions: Vec<TopicIdPartition>,
 }
 
-/// The sessions of this broker.
+/// The share sessions that share group members have open on this broker.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     sessions: Mutex<BTreeMap<Member, Session>>,
@@ -57,7 +57,7 @@ impl Sessions {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens a session, replacing the member's previous one.
+    /// Opens a share session for a share group member, replacing the member's previous one.
     pub(super) fn begin(
         &self,
         request: &SessionRequest,
@@ -104,7 +104,7 @@ impl Sessions {
         Ok(session.partitions.clone())
     }
 
-    /// Closes a session and returns whether it existed.
+    /// Closes a share group member's share session and returns whether it existed.
     pub(super) fn end(&self, group: &GroupId, member: &MemberId) -> bool {
         self.locked().remove(&(group.clone(), member.clone())).is_some()
     }
@@ -123,7 +123,7 @@ impl Sessions {
         ended
     }
 
-    /// Whether a group has any session on this broker.
+    /// Whether any member of a share group has a share session on this broker.
     pub(super) fn has_group(&self, group: &GroupId) -> bool {
         let first = (group.clone(), MemberId::new(""));
         self.locked().range(first..).next().is_some_and(|((other, _), _)| other == group)

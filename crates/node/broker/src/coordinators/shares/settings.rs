@@ -22,7 +22,7 @@ pub(crate) struct ShareSettings {
     pub(crate) features: DeliveryFeatures,
     /// Whether members may renew acquisition locks.
     pub(crate) allows_renewal: bool,
-    /// The dead-letter queue, if any.
+    /// The share group's dead-letter queue settings. `None` if it has no dead-letter queue.
     pub(crate) letters: Option<DeadLetterQueue>,
     /// The acquisition lock duration reported to clients.
     pub(crate) lock_ms: i32,

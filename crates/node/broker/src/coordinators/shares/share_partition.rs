@@ -37,14 +37,14 @@ use tokio::sync::oneshot;
 /// The initial backoff between attempts to load a share partition's state. It doubles after each
 /// attempt.
 const RELOAD_MIN: Duration = Duration::from_millis(100);
-/// The maximum backoff.
+/// The maximum backoff between attempts to load a share partition's state.
 const RELOAD_MAX: Duration = Duration::from_secs(5);
-/// The backoff after a failure to store dead-lettered records as archived in the share coordinator.
-/// Transient errors have already been retried by then.
+/// The backoff before retrying to mark dead-lettered records as archived in the share coordinator.
+/// Transient errors have already been retried before this backoff applies.
 const ARCHIVE_BACKOFF: Duration = Duration::from_secs(1);
-/// Minimum bytes per read. Smaller reads are hardly cheaper.
+/// The minimum number of bytes per log read for a share fetch. Smaller reads are hardly cheaper.
 const READ_BYTES_MIN: usize = 16 << 10;
-/// The initial estimate of the record size.
+/// The initial estimate of a share partition's average record size, in bytes.
 const RECORD_BYTES: usize = 1 << 10;
 /// The maximum number of consecutive log reads that acquire no records before a share fetch yields
 /// to other work.
@@ -77,7 +77,8 @@ pub(super) struct LoadedSharePartition {
 #[derive(Debug)]
 struct State {
     phase: Phase,
-    /// Fetches waiting for records that other members have acquired.
+    /// The share fetches that wait for records to be released by the group members that acquired
+    /// them.
     readers: Vec<Weak<Waiter>>,
     /// The length of the list of waiting fetches at which entries of finished fetches are next
     /// removed.
@@ -99,15 +100,16 @@ struct Serving {
     state_epoch: i32,
     is_writing: bool,
     dead_letters: Backlog,
-    /// Whether the group's last member has left this broker, so the share partition is unloaded
-    /// once its writes have finished.
+    /// Whether the share group has no member left on this broker. If so, the share partition is
+    /// unloaded once its writes have finished.
     is_retired: bool,
     waiting: Vec<(WriteTicket, oneshot::Sender<ErrorCode>)>,
-    /// A moving average of the record size.
+    /// A moving average of the size of the partition's records, in bytes.
     record_bytes: usize,
 }
 
-/// The result of an acknowledgement.
+/// The immediate or pending error code that results from a share group member's acknowledgement of
+/// records.
 #[derive(Debug)]
 pub(crate) enum AckResult {
     Now(ErrorCode),
@@ -117,7 +119,8 @@ pub(crate) enum AckResult {
 }
 
 impl AckResult {
-    /// Waits for the error code.
+    /// Waits until the result of a share group acknowledgement is known, and returns its error
+    /// code.
     pub(crate) async fn code(self) -> ErrorCode {
         match self {
             Self::Now(code) => code,
@@ -136,14 +139,14 @@ pub(super) struct TakeRequest<'a> {
     pub(super) min_one_batch: bool,
 }
 
-/// The result of trying to acquire records.
+/// The result of a share group member's attempt to acquire records from one share partition.
 #[derive(Debug)]
 pub(super) enum TakeResult {
     Records(Vec<Acquired>, Records),
-    /// No records can be acquired now. If the fetch should wait for new appends, holds how far the
-    /// partition was readable.
+    /// No records can be acquired from the share partition now. If the fetch should wait for new
+    /// appends, this holds the position up to which the partition was readable.
     Nothing(Option<Seen>),
-    /// Records may be available, so retry.
+    /// No records were acquired, but some may be available, so the share fetch should try again.
     Again,
     Cold(CacheMiss),
     Refused(ErrorCode),
@@ -186,7 +189,8 @@ impl LoadedSharePartition {
         state.wake();
     }
 
-    /// Unloads the share partition once it is idle, because its last member left.
+    /// Schedules the share partition to be unloaded once it is idle. Called when the share group's
+    /// last member on this broker has left.
     pub(super) fn retire(&self) {
         let mut state = self.state();
         match &mut state.phase {
@@ -204,7 +208,8 @@ impl LoadedSharePartition {
         }
     }
 
-    /// Loads the state, retrying until it succeeds or fails permanently.
+    /// Loads the share partition's state from the share coordinator, retrying until that succeeds
+    /// or fails permanently.
     async fn load(self: Arc<Self>) {
         let clock = Arc::clone(&self.common.node_context.env.clock);
         let mut backoff = Backoff::new(RELOAD_MIN, RELOAD_MAX);
@@ -244,7 +249,8 @@ impl LoadedSharePartition {
         }
     }
 
-    /// Restores the stored state, clamped to the log's offset range.
+    /// Builds the share partition's in-memory state from `kept`, the state that the share
+    /// coordinator stored. Its offsets are clamped to the log's offset range.
     async fn begin(&self, kept: StoredState) -> Result<Serving, ErrorCode> {
         let settings = self.settings();
         let Common { node_context, cold_reads, .. } = &*self.common;
@@ -265,7 +271,8 @@ impl LoadedSharePartition {
         })
     }
 
-    /// Acquires records for a member. If there are none, `waiter` is woken when some are released.
+    /// Acquires records of this share partition for a group member. If none are available, `waiter`
+    /// is woken when other members release some.
     pub(super) fn take(
         self: &Arc<Self>,
         ask: &TakeRequest<'_>,
@@ -373,7 +380,8 @@ impl LoadedSharePartition {
         TakeResult::Again
     }
 
-    /// Extracts the delivery constraints of each record.
+    /// Extracts each record's delivery constraints: the key hash for ordering by key, and the
+    /// earliest delivery time.
     fn record_constraints(
         &self,
         batches: &[StoredBatch],
@@ -388,7 +396,8 @@ impl LoadedSharePartition {
         })
     }
 
-    /// Applies a member's acknowledgements.
+    /// Applies a share group member's acknowledgements of the records that it acquired from this
+    /// share partition.
     pub(super) fn acknowledge(
         self: &Arc<Self>,
         member: &MemberId,
@@ -416,7 +425,8 @@ impl LoadedSharePartition {
         answer
     }
 
-    /// Releases the records of a member that left.
+    /// Releases the records acquired by a share group member that has left, so that they can be
+    /// delivered again.
     pub(super) fn release(
         self: &Arc<Self>,
         member: &MemberId,
@@ -432,7 +442,8 @@ impl LoadedSharePartition {
         }
     }
 
-    /// Expires the locks that are due and returns the next deadline.
+    /// Releases the records whose acquisition locks have expired, and returns the time at which the
+    /// next lock expires.
     pub(super) fn fire_due(self: &Arc<Self>) -> Option<Monotonic> {
         let mut state = self.state();
         let Phase::Serving(serving) = &mut state.phase else { return None };
@@ -571,8 +582,8 @@ impl LoadedSharePartition {
         letters
     }
 
-    /// Writes the dead-letter records for `letter`. Returns `false` if a shutdown interrupted the
-    /// write, in which case the original records must not be archived yet.
+    /// Writes the dead-letter records for the offset range in `letter`. Returns `false` if a
+    /// shutdown interrupted the write, in which case the original records must not be archived yet.
     async fn send(&self, letter: &DeadLetter, session: &mut Option<Session>) -> bool {
         let Some(to) = self.settings().letters else { return true };
         let Common { node_context, brokers, topics, cold_reads, .. } = &*self.common;
@@ -613,7 +624,7 @@ impl State {
         }
     }
 
-    /// Registers a waiter for released records.
+    /// Registers `waiter` to be woken when acquired records of this share partition are released.
     fn watch(&mut self, waiter: &Arc<Waiter>) {
         if self.readers.len() >= self.sweep_at.max(SWEEP_MIN) {
             self.readers.retain(|reader| reader.strong_count() > 0);
@@ -639,7 +650,8 @@ impl Serving {
         self.is_writing || self.dead_letters.is_draining()
     }
 
-    /// Updates the record size estimate.
+    /// Updates the moving average of the record size with `batches`, which were just read from the
+    /// log.
     fn learn(&mut self, batches: &[StoredBatch]) {
         let bytes: usize = batches.iter().map(|stored| stored.bytes.len()).sum();
         let records: usize = batches.iter().map(|stored| stored.records).sum();
@@ -649,7 +661,8 @@ impl Serving {
     }
 }
 
-/// The batches that contain any of the acquired records.
+/// Selects the record batches that contain any of the acquired offset ranges in `got`, for the
+/// ShareFetch response.
 fn records_of(batches: Vec<StoredBatch>, got: &[Acquired]) -> Records {
     let mut lots = got.iter().peekable();
     let mut records = Records::new();

@@ -22,7 +22,8 @@ use tokio::sync::Notify;
 /// `__transaction_state`.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-/// The task that completes transactions.
+/// The background task that completes committing and aborting transactions: it writes their
+/// markers, then records them as complete in `__transaction_state`.
 #[derive(Debug)]
 pub(super) struct CompletionTask {
     pub(super) node_context: Arc<NodeContext>,
@@ -34,8 +35,8 @@ pub(super) struct CompletionTask {
 }
 
 impl CompletionTask {
-    /// Starts a task for each loaded transaction coordinator shard that completes its transactions.
-    /// Runs until the node stops.
+    /// Starts one task per loaded shard of the transaction coordinator, which completes that
+    /// shard's transactions. Runs until the node stops.
     pub(super) async fn run(self: Arc<Self>) {
         let mut served: BTreeMap<PartitionIndex, Weak<Shard<TransactionShard>>> = BTreeMap::new();
         loop {

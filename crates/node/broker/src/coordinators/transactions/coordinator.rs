@@ -151,8 +151,8 @@ impl Transactions {
         self.shards.read_shard(self.partition_of(id), |machine| machine.describe(id))
     }
 
-    /// Maps and filters the local transactional ids with `choose`. Fails if any shard is still
-    /// loading.
+    /// Calls `choose` on each transactional id that this node coordinates, and collects the results
+    /// that are not `None`. Fails if any partition of `__transaction_state` is still loading.
     pub(crate) fn list<T>(
         &self,
         mut choose: impl FnMut(&TransactionalId, TransactionInfo) -> Option<T>,
@@ -185,8 +185,8 @@ impl Transactions {
         asked.reply().await
     }
 
-    /// Repeats a request that fails with `CONCURRENT_TRANSACTIONS` each time a transaction
-    /// completes, for a limited time.
+    /// Retries a request that fails with `CONCURRENT_TRANSACTIONS`. A retry happens whenever a
+    /// transaction completes, and retries stop after a time limit.
     async fn retry_while_concurrent<F: Future<Output = TransactionReply>>(
         &self,
         ask: impl Fn() -> F,

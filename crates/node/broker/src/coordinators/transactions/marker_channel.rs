@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;
 
-/// Maximum markers per request, which bounds the cost of a failed request.
+/// The maximum number of transaction markers per WriteTxnMarkers request, which bounds the cost of
+/// a failed request.
 const MARKERS_MAX: usize = 1_000;
 
 /// The queue of transaction markers to be sent to one remote broker.
@@ -20,7 +21,7 @@ const MARKERS_MAX: usize = 1_000;
 pub(super) struct MarkerChannel {
     broker: BrokerId,
     waiting: Mutex<Vec<QueuedMarker>>,
-    /// The holder of this lock sends the queued markers.
+    /// The task that holds this lock sends the queued transaction markers to the remote broker.
     turn: tokio::sync::Mutex<()>,
 }
 

@@ -20,7 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The initial backoff for unwritten markers. It doubles after each attempt.
+/// The initial backoff before a failed write of a transaction marker is retried. It doubles after
+/// each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 /// The maximum backoff between attempts to write a transaction marker. A metadata update ends the
 /// backoff early.
@@ -49,8 +50,8 @@ impl Markers {
         Self { node_context, partitions, groups, brokers, channels: Mutex::default() }
     }
 
-    /// Writes a marker to partitions that are led here, and waits until it is committed, no longer
-    /// than `request.timeout.ms`.
+    /// Writes a transaction marker to partitions that this broker leads, and waits up to
+    /// `request.timeout.ms` until it is committed.
     pub(crate) async fn write_here(
         &self,
         marker: TransactionMarker,
@@ -102,8 +103,9 @@ impl Markers {
         }
     }
 
-    /// Writes a marker to local and remote partitions, retrying until each has it or is deleted.
-    /// Returns `false` if this node is no longer the coordinator.
+    /// Writes a transaction marker to local and remote partitions, retrying until each partition
+    /// has the marker or is deleted. Returns `false` if this node is no longer the transaction's
+    /// coordinator.
     pub(super) async fn write(
         &self,
         marker: TransactionMarker,
@@ -206,7 +208,8 @@ fn leader_of(image: &ClusterImage, partition: &TopicPartition) -> Option<BrokerI
     image.partition_of(&partition.topic, partition.partition).map(|known| known.leader)
 }
 
-/// Groups the partitions by leader and removes deleted ones from `left`.
+/// Groups the partitions in `left`, which still need a transaction marker, by their leader. Removes
+/// deleted partitions from `left`.
 fn by_leader(
     image: &ClusterImage,
     left: &mut BTreeSet<TopicPartition>,

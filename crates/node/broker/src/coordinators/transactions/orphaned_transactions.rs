@@ -19,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The backoff between two attempts.
+/// The backoff between attempts to abort the transactions that a cluster link's source cluster left
+/// open.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The number of failed attempts to query the transaction coordinators before a warning is logged.
 /// They take at least ten seconds.
@@ -79,8 +80,8 @@ fn abort(partition: &Arc<Partition>, orphan: &LeftOpen) {
     }
 }
 
-/// The producer ids among `open` for which a coordinator of this cluster has an unfinished
-/// transaction that includes `partition`.
+/// Asks this cluster's transaction coordinators which of the producer ids in `open` are local. A
+/// producer id is local if it has an unfinished transaction here that includes `partition`.
 async fn local_producers(
     node_context: &NodeContext,
     brokers: &BrokerClient,
@@ -116,7 +117,8 @@ async fn local_producers(
     Ok(local)
 }
 
-/// Describes transactional ids. Fails unless `broker` is the loaded coordinator of all of them.
+/// Asks `broker` to describe transactional ids. Fails unless that broker coordinates all of them
+/// and has finished loading their state.
 async fn describe(
     brokers: &BrokerClient,
     broker: BrokerId,

@@ -2,7 +2,7 @@
 
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
-/// The result of a marker write per partition.
+/// The result of writing a transaction marker: an error code for each partition.
 pub(crate) type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
 
 /// Groups consecutive partitions of the same topic.

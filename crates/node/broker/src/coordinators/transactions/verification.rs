@@ -23,7 +23,8 @@ use std::sync::Arc;
 /// second.
 const ATTEMPTS_MAX: usize = 3;
 
-/// A transactional producer.
+/// Identifies the producer of a transactional write: its transactional id, producer id and epoch,
+/// and transaction protocol version.
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionalProducer {
     pub(crate) transactional_id: TransactionalId,
@@ -33,26 +34,30 @@ pub(crate) struct TransactionalProducer {
     pub(crate) version: TransactionVersion,
 }
 
-/// The mode in which a transactional batch is appended.
+/// Whether a transactional batch was verified to belong to its producer's transaction before being
+/// appended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Verification {
-    /// The batch continues an open transaction or, if a guard is present, is the first batch of a
-    /// transaction that the coordinator has verified.
+    /// The batch is known to belong to the producer's transaction. Without a guard, it continues an
+    /// open transaction. With a guard, it is the transaction's first batch and the coordinator has
+    /// verified it.
     Known(Option<VerificationGuard>),
-    /// Unverified, because `transaction.partition.verification.enable` is off.
+    /// The transactional batch is appended without verification, because
+    /// `transaction.partition.verification.enable` is off.
     Unchecked,
 }
 
-/// The reason verification failed.
+/// The reason why a partition could not be verified as part of a producer's transaction.
 #[derive(Debug)]
 pub(crate) enum VerificationError {
-    /// The partition rejected the producer.
+    /// The transactional write failed verification because the partition's own state rejects the
+    /// producer.
     Partition(PartitionError),
     /// The coordinator rejected the producer or is unreachable.
     Coordinator(ErrorCode),
 }
 
-/// The verification result for one partition.
+/// The result of verifying that one partition is part of a producer's transaction.
 pub(crate) type VerificationResult = Result<Verification, VerificationError>;
 
 impl Verification {
@@ -136,7 +141,8 @@ impl Transactions {
         merge_results(begun, partitions, &Err(ErrorCode::CONCURRENT_TRANSACTIONS))
     }
 
-    /// Sends the verification to the transaction's coordinator, local or remote.
+    /// Asks the transaction's coordinator, local or remote, to verify that partitions are part of
+    /// the producer's transaction.
     async fn ask_coordinator(
         &self,
         writer: &TransactionalProducer,

@@ -43,7 +43,7 @@ pub(crate) struct Cleaner {
     state: Mutex<State>,
     /// Notified when a compaction ends.
     ended: Notify,
-    /// The number of tasks that may still access log directories.
+    /// The number of log cleaner tasks that are still running and may access log directories.
     tasks: watch::Sender<usize>,
 }
 
@@ -52,7 +52,8 @@ struct State {
     in_progress: BTreeSet<TopicPartition>,
     /// Partitions whose logs cannot be compacted. The cleaner skips them until the broker restarts.
     uncleanable: BTreeSet<TopicIdPartition>,
-    /// Logs that failed temporarily, with their retry time.
+    /// The partitions whose compaction failed temporarily, each with the time at which it is
+    /// retried.
     paused: BTreeMap<TopicPartition, Monotonic>,
     /// The time until which compactions must pause so that their I/O so far stays within the rate
     /// limit.
@@ -96,7 +97,8 @@ impl Cleaner {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Completes when all compactions have ended. Shutdown must have begun.
+    /// Waits until all running log compactions have ended. Must be called only after the node's
+    /// shutdown has begun.
     pub(crate) async fn ended(&self) {
         // An error means that the node is gone.
         self.tasks.subscribe().wait_for(|tasks| *tasks == 0).await.map(|_| ()).ok();
@@ -172,8 +174,9 @@ impl Cleaner {
             && !state.uncleanable.contains(&partition.id())
     }
 
-    /// Applies retention, then returns the dirty portion and the minimum cleanable ratio. Returns
-    /// `None` for a log that is not compacted or fails.
+    /// Deletes a compacted log's segments that are past retention. Then returns the log's dirty
+    /// (not yet compacted) portion and its minimum cleanable ratio. Returns `None` if the topic is
+    /// not compacted or the log fails.
     fn inspect_log(&self, partition: &Partition, now_ms: i64) -> Option<(Compactable, f64)> {
         let looked = partition.with_log(|log| {
             if !log.config().compact {
@@ -218,7 +221,8 @@ impl Cleaner {
         self.metrics.set_uncleanable(state.uncleanable.len());
     }
 
-    /// Compacts a log that was picked, in a task of its own.
+    /// Starts a background task that compacts the log of `partition`, which the cleaner has already
+    /// selected.
     fn start_compaction(self: &Arc<Self>, partition: Arc<Partition>, config: CleanerConfig) {
         let this = Arc::clone(self);
         let task = Task::begin(self);
@@ -276,7 +280,8 @@ impl Cleaner {
         }
     }
 
-    /// Runs a compaction to its end; `None` when there is nothing to do, or the node stops.
+    /// Compacts one partition's log to completion. The result is `None` if there is nothing to
+    /// compact or the node stops first.
     async fn compact(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
@@ -368,7 +373,8 @@ impl Cleaner {
         }
     }
 
-    /// Throttles I/O to the rate that all compactions share.
+    /// Accounts for `bytes` of compaction I/O, and sleeps as needed to stay within the rate limit
+    /// that all log compactions share.
     async fn throttle_io(&self, bytes: u64) {
         let rate = self.node_context.config().cleaner.io_max_bytes_per_second;
         let now = self.node_context.env.clock.monotonic();

@@ -18,7 +18,8 @@ use keld_wire::messages::assign_replicas_to_dirs_request::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Maximum assignments per request, as in Kafka.
+/// The maximum number of replica-to-directory assignments per AssignReplicasToDirs request, as in
+/// Kafka.
 const ASSIGNMENTS_MAX: usize = 2250;
 
 /// Reports to the controller which log directory holds each local replica (KIP-858).
@@ -52,7 +53,8 @@ impl Assignments {
         self.compare(self.partitions.partitions().iter().map(|partition| partition.id()).collect());
     }
 
-    /// Reports the replicas whose directory differs from the metadata.
+    /// Reports to the controller each of `replicas` that is stored in another log directory than
+    /// the cluster metadata says.
     pub(crate) async fn assign_wrong(&self, replicas: Vec<TopicIdPartition>) {
         let wrong: Vec<_> = replicas
             .into_iter()

@@ -31,9 +31,9 @@ use tokio_util::sync::CancellationToken;
 /// lock.
 const REST_BYTES_MAX: usize = 1 << 20;
 
-/// The number of attempts to finish a replica move with little left to copy. After that, appends
-/// evidently outpace the copy, so the remainder is copied under the partition's lock regardless of
-/// its size.
+/// The number of attempts to finish a replica's move between log directories at a moment when
+/// little is left to copy. If all fail, appends evidently outpace the copy. The remainder is then
+/// copied under the partition's lock, regardless of its size.
 const ATTEMPTS_MAX: u32 = 50;
 
 /// A node's replica moves between log directories.
@@ -70,7 +70,7 @@ struct Move {
     progress: Mutex<(u64, Offset)>,
 }
 
-/// The destination directory of a move.
+/// The log directory to which a replica is being moved.
 #[derive(Clone, Debug)]
 struct Target {
     path: PathBuf,
@@ -91,7 +91,8 @@ impl DirectoryMoves {
         self.moves.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The future replica of a partition that is being moved.
+    /// Returns the status of a partition's future replica, the copy that is built while it moves to
+    /// another log directory. `None` if it is not moving.
     pub(crate) fn copy_of(&self, partition: &TopicPartition) -> Option<CopyStatus> {
         let found = self.moves().get(partition).cloned()?;
         let (size_bytes, log_end) = *found.progress.lock().unwrap_or_else(PoisonError::into_inner);
@@ -170,8 +171,9 @@ impl DirectoryMoves {
         Ok(())
     }
 
-    /// Runs once the broker has opened its partitions: checks directory assignments, resumes
-    /// interrupted moves and handles unclaimed partition directories.
+    /// Finishes the startup of the log directories once the broker has opened its partitions. It
+    /// checks the replicas' directory assignments, resumes interrupted replica moves, and handles
+    /// partition directories that belong to no assigned replica.
     pub(crate) fn resume_after_start(self: &Arc<Self>) {
         self.parts.assignments.compare_all();
         self.resume();
@@ -183,7 +185,8 @@ impl DirectoryMoves {
         });
     }
 
-    /// Restarts the moves that a shutdown interrupted and removes obsolete copies.
+    /// Restarts the replica moves between log directories that a shutdown interrupted, and removes
+    /// the partial copies that are obsolete.
     fn resume(self: &Arc<Self>) {
         for (target, copy) in self.parts.logs.take_unfinished() {
             let name = &copy.partition;

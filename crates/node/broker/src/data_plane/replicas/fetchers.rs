@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The fetchers of a node.
+/// A node's replica fetchers, which replicate its follower partitions from their leaders.
 #[derive(Debug)]
 pub(crate) struct Fetchers {
     shared: Arc<Shared>,
@@ -67,7 +67,8 @@ impl Fetchers {
         Arc::clone(&self.brokers) as Arc<dyn ReplicationContext>
     }
 
-    /// Starts or stops fetching a partition after its role changed.
+    /// Starts or stops replicating a partition from its leader, after a metadata update changed
+    /// this broker's role (leader or follower) for it.
     pub(crate) fn follow(&self, partition: &Arc<Partition>, applied: Applied) {
         let leader = match applied {
             Applied::Follower { leader, is_new_epoch: true } => leader,
@@ -102,7 +103,8 @@ impl Fetchers {
         fetcher.add(Arc::clone(partition));
     }
 
-    /// Stops fetching a partition that is now led here or was removed.
+    /// Stops replicating a partition from another broker, because this broker now leads it or its
+    /// replica was removed.
     pub(crate) fn stop(&self, partition: &Partition) {
         self.state().remove(&key_of(partition));
     }

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// yet. Further ones are ignored.
 const PREFERRED_MAX: usize = 10_000;
 
-/// One log directory.
+/// One of the node's log directories, which may be online or offline.
 #[derive(Debug)]
 pub(crate) struct LogDir {
     pub(crate) path: PathBuf,
@@ -56,14 +56,14 @@ struct State {
     /// Partition directories found at startup and not yet opened. A partition can have several
     /// after a crash during a move.
     found: BTreeMap<TopicPartition, Vec<(usize, Option<TopicId>)>>,
-    /// How many partitions each directory has.
+    /// The number of partitions in each log directory, by the directory's index.
     counts: Vec<usize>,
     /// Replicas whose log directory is missing.
     away: BTreeSet<(TopicId, PartitionIndex)>,
     /// Whether startup has got far enough that partition logs may have been opened.
     is_settled: bool,
-    /// Whether the previous registered process shut down cleanly, so the directories are up to
-    /// date.
+    /// Whether this broker's previous registered process shut down cleanly, which means that the
+    /// data in the log directories is up to date.
     was_clean: bool,
     /// Directories that AlterReplicaLogDirs requested for replicas that do not exist yet.
     preferred: BTreeMap<TopicPartition, PathBuf>,
@@ -137,7 +137,8 @@ impl LogDirectories {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lists the partition directories. Interrupted deletions become due immediately.
+    /// Scans the log directories for partition directories at startup. Those whose deletion was
+    /// interrupted become due for deletion immediately.
     fn scan(&self) {
         let now_ms = self.env.clock.wall_ms();
         let mut state = self.state();
@@ -178,13 +179,14 @@ impl LogDirectories {
         self.dirs.get(self.metadata_dir).and_then(|dir| dir.directory.as_ref())
     }
 
-    /// Ids of the directories that are online and hold partitions.
+    /// The ids of the log directories that are online and are used for partitions, rather than only
+    /// for the metadata log.
     pub(crate) fn online_ids(&self) -> Vec<DirectoryId> {
         let online = self.dirs.iter().filter(|dir| dir.holds_partitions && dir.is_online());
         online.map(|dir| dir.id).collect()
     }
 
-    /// Ids of the directories that take no new partitions.
+    /// The ids of the cordoned log directories, which take no new partitions.
     pub(crate) fn cordoned_ids(&self) -> Vec<DirectoryId> {
         let cordoned = self.dirs.iter().filter(|dir| dir.is_cordoned() && dir.is_online());
         cordoned.map(|dir| dir.id).collect()
@@ -284,7 +286,8 @@ impl LogDirectories {
         }
     }
 
-    /// Closes the logs for a clean shutdown. Returns whether all succeeded. Blocks.
+    /// Closes the partition `logs` for a clean shutdown, and returns whether all of them closed
+    /// without error. Blocks.
     pub(crate) fn close(&self, logs: Vec<PartitionLog>) -> bool {
         let now_ms = self.env.clock.wall_ms();
         let mut is_clean = true;
@@ -319,13 +322,14 @@ impl LogDirectories {
         sorted.into_iter().enumerate().filter_map(with_directory).collect()
     }
 
-    /// Whether any directory is due for deletion.
+    /// Whether the directory of any deleted partition is due to be removed from disk.
     pub(crate) fn has_due_deletions(&self) -> bool {
         let now_ms = self.env.clock.wall_ms();
         self.state().pending_deletion.first().is_some_and(|(due_ms, _, _)| *due_ms <= now_ms)
     }
 
-    /// Removes the directories that are due for deletion. Blocks.
+    /// Removes from disk the directories of deleted partitions whose deletion delay has passed.
+    /// Blocks.
     pub(crate) fn remove_due_directories(&self) {
         let now_ms = self.env.clock.wall_ms();
         loop {
@@ -360,7 +364,8 @@ impl LogDirectories {
         failed
     }
 
-    /// The fatal error, if the metadata directory or all log directories have failed.
+    /// Returns the reason why the node cannot keep running, if the metadata log's directory or all
+    /// log directories have failed.
     pub(crate) fn fatal_error(&self) -> Option<String> {
         let metadata = self.dirs.get(self.metadata_dir).filter(|dir| !dir.is_online());
         if let Some(dir) = metadata {
@@ -417,7 +422,7 @@ impl LogDirectories {
         }
     }
 
-    /// Releases the directory locks. This is the last step of a shutdown.
+    /// Releases the file locks on the log directories. This is the last step of a shutdown.
     pub(crate) fn release(&self) {
         for directory in self.dirs.iter().filter_map(|dir| dir.directory.as_ref()) {
             directory.release();

@@ -43,40 +43,41 @@ impl PartitionTable {
         change(&mut self.maps.write().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A topic by its name.
+    /// Looks up a topic by name and returns its partitions that have a replica on this broker.
     pub(crate) fn topic(&self, name: &str) -> Option<Arc<TopicEntry>> {
         self.read(|maps| maps.by_name.get(name).cloned())
     }
 
-    /// A topic by its id.
+    /// Looks up a topic by id and returns its partitions that have a replica on this broker.
     pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicEntry>> {
         self.read(|maps| maps.by_id.get(&id).cloned())
     }
 
-    /// A partition by its topic's name.
+    /// Looks up this broker's replica of a partition by topic name and partition index.
     pub(crate) fn partition(&self, name: &str, index: PartitionIndex) -> Option<Arc<Partition>> {
         self.read(|maps| maps.by_name.get(name)?.partitions.get(&index).cloned())
     }
 
-    /// A partition by its topic's id.
+    /// Looks up this broker's replica of a partition by topic id and partition index.
     pub(crate) fn partition_by_id(&self, id: TopicIdPartition) -> Option<Arc<Partition>> {
         self.read(|maps| maps.by_id.get(&id.topic_id)?.partitions.get(&id.partition).cloned())
     }
 
-    /// Every topic, in the order of the names.
+    /// Returns every topic that has a replica on this broker, sorted by name.
     pub(crate) fn topics(&self) -> Vec<Arc<TopicEntry>> {
         let mut topics: Vec<_> = self.read(|maps| maps.by_id.values().cloned().collect());
         topics.sort_by(|a: &Arc<TopicEntry>, b| a.name.cmp(&b.name));
         topics
     }
 
-    /// Every partition.
+    /// Returns every partition that has a replica on this broker.
     pub(crate) fn partitions(&self) -> Vec<Arc<Partition>> {
         let topics = self.topics();
         topics.iter().flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
-    /// Unhealthy partitions in healthy log directories, each with the reason. Accesses files.
+    /// Returns the local partitions that are unhealthy although their log directory is healthy,
+    /// each with the reason. Performs file I/O.
     pub(crate) fn troubled(&self) -> Vec<(TopicPartition, String)> {
         let partitions = self.partitions();
         let troubled = partitions.iter().filter_map(|partition| {
@@ -85,7 +86,7 @@ impl PartitionTable {
         troubled.collect()
     }
 
-    /// Inserts or replaces a topic's entry.
+    /// Inserts or replaces a topic in the table of this broker's partitions.
     pub(crate) fn put(&self, entry: TopicEntry) {
         let entry = Arc::new(entry);
         self.write(|maps| {
@@ -94,7 +95,8 @@ impl PartitionTable {
         });
     }
 
-    /// Removes a topic. A topic with the same name and another id is kept.
+    /// Removes the topic with this id from the table of this broker's partitions. A topic with the
+    /// same name and another id is kept.
     pub(crate) fn remove(&self, id: TopicId) -> Option<Arc<TopicEntry>> {
         self.write(|maps| {
             let entry = maps.by_id.remove(&id)?;

@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// All throttles of a node.
+/// All of a node's replication throttles, which limit the rate at which replicas are copied.
 #[derive(Debug)]
 pub(crate) struct Throttles {
     pub(crate) leader: Throttle,
@@ -32,13 +32,13 @@ struct State {
     bytes: u64,
 }
 
-/// A throttle's metrics.
+/// The metrics of one replication throttle.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct ThrottleStats {
     pub(crate) kind: &'static str,
-    /// Total bytes recorded.
+    /// The total number of bytes that have been counted against the replication throttle.
     pub(crate) bytes: u64,
-    /// The current rate in bytes per second.
+    /// The current rate of throttled replication traffic, in bytes per second.
     pub(crate) rate: f64,
     pub(crate) limit: Option<u64>,
 }
@@ -107,7 +107,7 @@ impl Throttle {
         state.window.allowance(limit, now)
     }
 
-    /// Records copied bytes.
+    /// Counts `bytes` of copied data against the replication throttle.
     pub(crate) fn record(&self, bytes: usize, now: Monotonic) {
         if bytes > 0 {
             let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -117,7 +117,7 @@ impl Throttle {
         }
     }
 
-    /// Waits for `pause` or until the configuration changes.
+    /// Sleeps for the duration `pause`, or until the replication throttle's configuration changes.
     pub(crate) async fn wait(&self, clock: &dyn Clock, pause: Duration) {
         let until = clock.monotonic() + pause;
         tokio::select! {

@@ -25,7 +25,7 @@ pub(super) const ACLS_MAX: usize = 100_000;
 pub(super) struct Inventory {
     /// The names of the cluster link's mirror topics.
     pub(super) mirrors: BTreeSet<String>,
-    /// Topics that were mirrors and have been failed over.
+    /// The names of the topics that were mirror topics of a cluster link and have been failed over.
     pub(super) former_mirrors: BTreeSet<String>,
     /// The group ids in the source cluster and in this one. `None` if they could not be listed.
     pub(super) groups: Option<Names>,
@@ -38,8 +38,8 @@ pub(super) struct Inventory {
 #[derive(Debug, Default)]
 pub(super) struct Names {
     pub(super) at_source: BTreeSet<String>,
-    /// The ids in this cluster that may belong to a local application rather than to the cluster
-    /// link.
+    /// The group ids or transactional ids in this cluster that may belong to a local application
+    /// rather than to the cluster link.
     pub(super) here: BTreeSet<String>,
     /// The group ids that certainly belong to a local application, because they have offsets for a
     /// topic that never was a mirror. A subset of `here`.
@@ -57,11 +57,13 @@ pub(super) struct Inputs<'a> {
     pub(super) inventory: &'a Inventory,
 }
 
-/// The ACLs that the link should own.
+/// The ACLs that a cluster link should maintain in this cluster, as computed from its source
+/// cluster's ACLs.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) acls: BTreeSet<Acl>,
-    /// The number of ACLs left out because of [`ACLS_MAX`].
+    /// The number of ACLs that the cluster link does not copy, because it has reached the limit
+    /// [`ACLS_MAX`].
     pub(super) omitted: usize,
 }
 
@@ -88,7 +90,8 @@ pub(super) fn plan(inputs: &Inputs<'_>) -> Plan {
     limit(acls, carried, ACLS_MAX)
 }
 
-/// Keeps at most `max` ACLs: denials first, then existing grants, then new grants.
+/// Limits the ACLs that a cluster link copies to `max`. Deny ACLs are kept first, then the allow
+/// ACLs that were already copied (`carried`), then new allow ACLs.
 fn limit(acls: BTreeSet<Acl>, carried: &BTreeSet<Acl>, max: usize) -> Plan {
     let omitted = acls.len().saturating_sub(max);
     let mut acls = Vec::from_iter(acls);
@@ -205,7 +208,7 @@ fn is_of_type(principal: &str, principal_type: &str) -> bool {
 struct Roles<'a> {
     /// The membership ACLs by role principal, such as `Role:temps`.
     members: BTreeMap<&'a str, Vec<&'a Acl>>,
-    /// Denials that take a role away from a principal.
+    /// The deny ACLs that exclude a principal from a role.
     exclusions: Vec<&'a Acl>,
 }
 

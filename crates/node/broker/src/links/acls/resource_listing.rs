@@ -14,7 +14,7 @@ use keld_wire::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use keld_wire::messages::{ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest};
 use std::collections::BTreeSet;
 
-/// Groups in one OffsetFetch request.
+/// The maximum number of groups that a cluster link's ACL sync names in one OffsetFetch request.
 const GROUPS_PER_REQUEST: usize = 200;
 
 /// Lists the mirror topics, groups and transactional ids to which a cluster link may apply ACLs. If

@@ -4,7 +4,8 @@ use keld_security::acl::{Acl, PatternType, WILDCARD};
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-/// The resources of one type to which a link may apply ACLs.
+/// The set of resources of one type, such as groups, to which a cluster link may apply ACLs. It
+/// consists of exact names and name prefixes.
 #[derive(Debug, Default)]
 pub(super) struct Scope {
     names: BTreeSet<String>,
@@ -46,7 +47,8 @@ impl Scope {
     }
 }
 
-/// The prefix that an ACL matches: empty for the wildcard, `None` for a single name.
+/// Returns the resource name prefix that an ACL matches. It is empty for the wildcard, and `None`
+/// for an ACL on one literal name.
 pub(super) fn prefix_of(acl: &Acl) -> Option<&str> {
     match acl.pattern {
         PatternType::Prefixed => Some(&acl.name),
@@ -74,7 +76,8 @@ pub(super) fn starting_with<'a>(
     from.take_while(move |name| name.starts_with(prefix))
 }
 
-/// The prefix that `name` starts with, given that none of `prefixes` starts with another.
+/// Returns the element of `prefixes` that `name` starts with, if any. Requires that no element of
+/// `prefixes` starts with another.
 fn covering_prefix<'a>(prefixes: &'a BTreeSet<String>, name: &str) -> Option<&'a String> {
     let mut up_to = prefixes.range::<str, _>((Bound::Unbounded, Bound::Included(name)));
     up_to.next_back().filter(|prefix| name.starts_with(prefix.as_str()))

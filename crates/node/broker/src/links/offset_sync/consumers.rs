@@ -10,8 +10,8 @@ use keld_links::GroupProblem;
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The offsets that a cluster link fetches to sync one group, gathered before it takes the group
-/// coordinator's lock.
+/// The offsets that a cluster link needs in order to sync one group. They are fetched before the
+/// group coordinator's lock is taken.
 struct Inputs {
     /// The group's committed offsets in the source cluster, by mirror partition. `Err` if the whole
     /// request failed.

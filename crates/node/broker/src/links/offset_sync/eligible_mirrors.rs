@@ -13,22 +13,24 @@ use std::sync::Arc;
 /// The size of the range of leader epochs reserved for each generation of mirror topics.
 const EPOCH_BLOCK: i32 = 1_000_000;
 
-/// Whether clients could write to a topic before it became a mirror.
+/// How a topic became a mirror topic, which determines whether clients could have written to it
+/// before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MirrorOrigin {
-    /// The link created the topic.
+    /// The cluster link created the topic as a mirror, so clients have never written to it.
     AlwaysMirror,
     /// The source topic is itself a former mirror, as after a failback to the former primary
     /// cluster. The source cluster wrote its own records in the leader epochs from `takeover` on.
     Reversed { takeover: LeaderEpoch },
-    /// The topic was failed over and then made to follow its old source again.
+    /// The mirror topic was failed over, which made it writable, and was later made a mirror of its
+    /// old source topic again.
     Resumed,
     /// A failback has marked the topic as a mirror, but the cluster link has not yet matched it
     /// with its source topic.
     Pending,
 }
 
-/// One mirror topic.
+/// One mirror topic, as seen by a run of a cluster link's group offset sync.
 #[derive(Clone, Debug)]
 pub(super) struct Mirror {
     pub(super) id: TopicId,
@@ -38,7 +40,7 @@ pub(super) struct Mirror {
     pub(super) source: TopicMetadata,
 }
 
-/// The mirrors of a link by their local names.
+/// The mirror topics of a cluster link, by their names in this cluster.
 #[derive(Debug)]
 pub(super) struct Mirrors {
     prefix: String,
@@ -46,9 +48,9 @@ pub(super) struct Mirrors {
 }
 
 impl Mirrors {
-    /// Loads the link's mirror topics that still match their source topics, and returns the source
-    /// cluster's metadata too. Fails if another cluster answers at the source's address, and skips
-    /// recreated topics, because their offsets refer to other records.
+    /// Loads the cluster link's mirror topics that still match their source topics, together with
+    /// the source cluster's metadata. Fails if another cluster answers at the source's address.
+    /// Skips topics that were recreated, because their offsets refer to other records.
     pub(super) async fn load(
         shared: &Shared,
         link: &Link,
@@ -116,9 +118,9 @@ impl Mirrors {
     }
 }
 
-/// Infers from leader epochs how a topic became a mirror. A newly created mirror starts at this
-/// cluster's first epoch above the source topic's. A topic that mirrors its old source again after
-/// a failover starts above its own last epoch instead.
+/// Infers from leader epochs how a topic became a mirror. `mirror_epoch` of a newly created mirror
+/// is the first epoch reserved for this cluster above the source topic's. If the topic mirrors its
+/// old source again after a failover, `mirror_epoch` is above the topic's own last epoch instead.
 fn history(mirror_epoch: LeaderEpoch, source_epoch: LeaderEpoch, cluster: &str) -> MirrorOrigin {
     if mirror_epoch <= source_epoch || mirror_epoch.get() <= 0 {
         MirrorOrigin::Pending

@@ -16,7 +16,8 @@ use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ListGroupsRequest, MetadataRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The two ways in which groups store their position.
+/// How a group stores its position in a partition: as committed offsets or as share group start
+/// offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum GroupKind {
     /// A group that stores committed offsets: a classic, consumer or streams group.
@@ -34,8 +35,8 @@ pub(super) struct Listing {
     pub(super) gap: Option<String>,
 }
 
-/// The groups that one broker listed, and the partitions of `__consumer_offsets` that it led
-/// meanwhile.
+/// The groups that one broker of the source cluster listed, and the partitions of
+/// `__consumer_offsets` that it led while listing them.
 type BrokerListing = (Vec<ListedGroup>, BTreeSet<i32>);
 
 pub(super) async fn list(

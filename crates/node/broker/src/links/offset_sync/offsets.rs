@@ -78,8 +78,8 @@ async fn ends_at(
         .collect()
 }
 
-/// After a failback, the offset from which the source cluster's own records replaced those of this
-/// cluster in partition `at`. `Ok(None)` if the source cluster knows no such offset.
+/// Returns the offset at which a failback cut partition `at`: from there on, the source cluster's
+/// records replaced those of this cluster. `Ok(None)` if the source cluster knows no such offset.
 pub(super) async fn takeover_offset(
     pass: &Pass<'_>,
     at: &TopicPartition,

@@ -21,7 +21,8 @@ pub(super) enum Owner {
     /// A client may have committed the offset on a mirror topic, so the cluster link only moves it
     /// forwards.
     Unknown,
-    /// The offset predates a failback, and may refer to records that have been truncated since.
+    /// The group's offset was committed before the topic was failed back to being a mirror, so it
+    /// may refer to records that have been truncated since.
     Stale,
 }
 
@@ -57,10 +58,10 @@ pub(super) struct Position {
     /// The group's offset in the source cluster, if it has one. `Err` says why it could not be
     /// read.
     pub(super) source: Result<Option<Offset>, String>,
-    /// The mirror's high watermark, if its leader responded.
+    /// The mirror partition's high watermark. `None` if its leader did not respond.
     pub(super) end: Option<Offset>,
-    /// For an offset that predates a failback: the offset from which the source cluster's records
-    /// replaced this cluster's.
+    /// The offset from which a failback replaced this cluster's records with the source cluster's.
+    /// Only set if the group's committed offset predates that failback.
     pub(super) takeover: Option<Offset>,
     /// Whether members of the group in this cluster are currently consuming the topic.
     pub(super) is_active: bool,
@@ -72,8 +73,8 @@ pub(super) struct Plan {
     /// The offset to store for each partition that the cluster link may overwrite, even if it
     /// equals the stored one.
     pub(super) targets: BTreeMap<TopicPartition, Offset>,
-    /// The first reason why the group's offsets will not match the source cluster's, and every
-    /// topic on which they will not.
+    /// The problem to report if the group's offsets will differ from the source cluster's: the
+    /// first reason found, and all affected topics.
     pub(super) problem: Option<GroupProblem>,
 }
 

@@ -28,7 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A share group's start offsets in the source cluster, by mirror partition. `None` where the group
 /// has not started reading.
 type SourceOffsets = BTreeMap<TopicPartition, Result<Option<Offset>, ApiError>>;
-/// The state of the mirror partitions that the group has initialized here.
+/// A share group's stored state in this cluster, for each mirror partition that the group has
+/// initialized.
 type States = BTreeMap<TopicPartition, ShareStateResult>;
 
 /// Copies one share group's start offsets from the source cluster. An error says why the group is
@@ -180,7 +181,8 @@ async fn positions(
     positions
 }
 
-/// Moves start offsets forwards, unless the group has fetched or was reset since `states` was read.
+/// Moves a share group's start offsets on mirror partitions forwards. Does not do so if the group
+/// has fetched or was reset since its state `states` was read.
 async fn advance(
     pass: &Pass<'_>,
     group: &GroupId,

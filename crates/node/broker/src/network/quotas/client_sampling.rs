@@ -29,15 +29,16 @@ pub(crate) struct SampledRequest {
     pub(crate) client: String,
     pub(crate) host: IpAddr,
     pub(crate) api: &'static str,
-    /// Each topic with the record bytes written or read.
+    /// Each topic of the sampled request, with the number of record bytes that the request wrote or
+    /// read.
     pub(crate) topics: Vec<(TopicName, u64)>,
     /// The time from receiving the request's last byte until its response was ready.
     pub(crate) took: Duration,
-    /// The throttle time.
+    /// How long a quota throttled the client for this request, and which quota it was.
     pub(crate) pause: QuotaDelay,
 }
 
-/// The key by which requests are aggregated.
+/// The client, API and topic by which requests sampled for diagnostics are aggregated.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SampleKey {
     pub(crate) client: String,
@@ -60,7 +61,7 @@ pub(crate) struct SampleTotals {
     pub(crate) pause: QuotaDelay,
 }
 
-/// Aggregates the requests of one client or topic.
+/// Aggregates the sampled requests of one client or topic for a diagnostics query.
 #[derive(Debug)]
 pub(crate) struct Sampler {
     about: Subject,

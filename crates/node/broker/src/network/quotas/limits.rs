@@ -7,20 +7,20 @@ use std::net::IpAddr;
 /// A kind of quota.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum QuotaKind {
-    /// Produce request bytes per second.
+    /// The quota on produced bytes per second.
     Produce,
-    /// Fetched record bytes per second.
+    /// The quota on fetched record bytes per second.
     Consume,
     /// The quota on request handling time, in percent of one thread's time.
     Time,
-    /// Partitions created or deleted per second.
+    /// The quota on controller mutations: partitions created or deleted per second.
     Mutations,
 }
 
 impl QuotaKind {
     pub(crate) const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Time, Self::Mutations];
 
-    /// The quota's key in the metadata.
+    /// The config key under which the cluster metadata stores this kind of client quota.
     pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -55,16 +55,17 @@ struct OfKind {
     without: OfUser,
 }
 
-/// Limits of a user, by client id.
+/// One user's quota limits of one kind, by client id.
 #[derive(Debug, Default)]
 struct OfUser {
     named: BTreeMap<Box<str>, f64>,
     any: Option<f64>,
-    /// The limit shared by all of the user's clients.
+    /// The user's quota limit that names no client id, and so is shared by all of the user's
+    /// clients.
     without: Option<f64>,
 }
 
-/// A limit and the user and client id that share it.
+/// A client quota limit, with the user name and client id that identify the clients that share it.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Limit<'a> {
     pub(super) value: f64,

@@ -51,7 +51,8 @@ impl TopicLimits {
         }
     }
 
-    /// The limits after a metadata update, or `None` if they are unchanged.
+    /// Returns the topics' quota limits after a metadata update, or `None` if the update does not
+    /// change them.
     pub(super) fn after(&self, node: &NodeConfig, loaded: &LoadedDelta) -> Option<Self> {
         let changed = loaded.delta.changed_configs.iter();
         let topics = changed.filter(|it| it.resource_type == ConfigResourceType::Topic);

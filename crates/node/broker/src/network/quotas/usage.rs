@@ -18,7 +18,7 @@ pub(crate) struct QuotaDelay {
     pub(crate) wait: Duration,
     /// Kafka's name of the quota, or the name of the topic option.
     pub(crate) quota: &'static str,
-    /// The limit, truncated to an integer.
+    /// The quota limit that caused the throttling, truncated to an integer.
     pub(crate) limit: u64,
 }
 
@@ -41,7 +41,8 @@ fn sample_ms(window: QuotaWindow) -> i64 {
 }
 
 impl Rate {
-    /// Drops expired samples and returns whether none remain.
+    /// Drops the quota usage samples that have left the sliding window, and returns whether none
+    /// remain.
     pub(super) fn is_empty(&mut self, window: QuotaWindow, now_ms: i64) -> bool {
         let memory_ms = i64::from(window.samples) * sample_ms(window);
         while self.samples.front().is_some_and(|oldest| now_ms - oldest.last_ms >= memory_ms) {
@@ -77,7 +78,8 @@ impl Rate {
         ((amount + more) / (elapsed_ms / 1000.0), elapsed_ms)
     }
 
-    /// How much of the limit is used: 1 at the limit, more beyond it.
+    /// Returns the current usage rate divided by the quota `limit`: 1 at the limit, and greater
+    /// than 1 above it.
     pub(super) fn ratio(&mut self, limit: f64, window: QuotaWindow, now_ms: i64) -> f64 {
         self.over(0.0, window, now_ms).0 / limit
     }

@@ -35,12 +35,12 @@ impl Latency {
         }
     }
 
-    /// The number of observations.
+    /// The number of latencies recorded in this histogram.
     pub(crate) fn count(&self) -> u64 {
         self.counts().iter().sum()
     }
 
-    /// The number of observations per bucket.
+    /// The number of latencies recorded in each bucket of this histogram.
     pub(crate) fn counts(&self) -> [u64; BUCKETS] {
         self.0.buckets.each_ref().map(|held| held.load(Ordering::Relaxed))
     }
@@ -51,7 +51,8 @@ impl Latency {
     }
 }
 
-/// The first bucket whose upper bound is not below `ns`.
+/// Returns the index of the latency histogram bucket for `ns` nanoseconds: the first one whose
+/// upper bound is at least `ns`.
 fn bucket_of(ns: u64) -> usize {
     let doublings = ns.saturating_sub(1) / FIRST_NS;
     ((u64::BITS - doublings.leading_zeros()) as usize).min(BUCKETS - 1)

@@ -15,13 +15,15 @@ const WAITING_MAX: usize = 2_048;
 /// The number of buffered trace spans at which the exporter is woken.
 const DRAIN_THRESHOLD: usize = WAITING_MAX / 4;
 
-/// Position of a request's first batch: topic name or id, partition and offset.
+/// The location of the first record batch that a traced request wrote or read: topic name, topic
+/// id, partition and offset.
 pub(crate) type TracedBatch = (Str, Uuid, PartitionIndex, Offset);
 
-/// The first file range of a response: the file and the start position.
+/// The log file and byte position at which a response's records begin, if they are sent from a
+/// file.
 pub(crate) type FirstRange<'a> = (&'a dyn File, u64);
 
-/// A bounded buffer of requests to export as spans.
+/// A bounded buffer of completed requests that wait to be exported as trace spans.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     is_on: AtomicBool,
@@ -41,7 +43,7 @@ impl Traces {
         self.is_on.store(true, Ordering::Release);
     }
 
-    /// Whether random sampling is enabled.
+    /// Whether requests are randomly sampled for tracing.
     pub(super) fn is_sampling(&self) -> bool {
         self.sample_threshold.load(Ordering::Relaxed) > 0
     }
@@ -79,7 +81,7 @@ impl Traces {
         waiting.drain(..count).collect()
     }
 
-    /// The number of spans dropped because the buffer was full.
+    /// The number of trace spans that were dropped because the export buffer was full.
     pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }

@@ -8,9 +8,9 @@ use keld_wire::ApiKey;
 /// The kind of wait that delayed a response.
 #[derive(Debug)]
 pub(crate) enum WaitKind {
-    /// The handler responded immediately.
+    /// The request did not wait for anything, because its handler responded immediately.
     Nothing,
-    /// The request waited for another component the whole time.
+    /// The request's whole handling time counts as waiting for another component.
     Others,
     /// A fetch waited for records. It began reading at `since`, its disk reads finished at `read`,
     /// and it stopped waiting at `until`.

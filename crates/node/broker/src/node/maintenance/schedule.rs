@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Selects the periodic maintenance checks to run on a partition. Each check has its own interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Checks {
-    /// Records offsets for the checkpoints and closes the files of idle logs.
+    /// Whether log maintenance should record the partition's offsets for the checkpoint files, and
+    /// close the files of an idle log.
     pub(crate) checkpoint: bool,
     /// Whether to apply retention, which deletes old segments.
     pub(crate) retention: bool,
-    /// Expires idle producers.
+    /// Whether log maintenance should expire the state of the partition's idle producers.
     pub(crate) expiry: bool,
 }
 
@@ -23,9 +24,11 @@ pub(crate) struct Checks {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     Never,
-    /// The maintenance is due the next time that this kind of maintenance runs.
+    /// This kind of log maintenance, such as retention, must process the partition on its very next
+    /// run.
     Soon,
-    /// The maintenance is due at its first run at or after this wall-clock time, in milliseconds.
+    /// This kind of log maintenance must process the partition on its first run at or after this
+    /// wall-clock time, in milliseconds.
     At(i64),
 }
 
@@ -67,8 +70,9 @@ impl From<Option<i64>> for Next {
 }
 
 impl Schedule {
-    /// Removes and returns the partitions due in this round, with their checks. Each must be passed
-    /// to [`settle`](Self::settle) or [`forget`](Self::forget) afterwards.
+    /// Removes and returns the partitions that are due in this round of log maintenance, each with
+    /// the checks to run on it. Each partition must be passed to [`settle`](Self::settle) or
+    /// [`forget`](Self::forget) afterwards.
     pub(crate) fn round(
         &mut self,
         touched: Vec<TopicIdPartition>,
@@ -141,7 +145,8 @@ impl Schedule {
 }
 
 impl DueQueue {
-    /// Removes and returns the partitions that are due.
+    /// Removes and returns the partitions that are due for this kind of log maintenance at
+    /// `now_ms`.
     fn take(&mut self, now_ms: i64) -> BTreeSet<TopicIdPartition> {
         let mut due = std::mem::take(&mut self.soon);
         while let Some((due_ms, partition)) = self.order.first().copied()

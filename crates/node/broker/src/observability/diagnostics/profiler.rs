@@ -17,7 +17,8 @@ const PROFILE_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum time for which a diagnostics query profiles client waits, in milliseconds.
 const PROFILE_MS_MAX: u32 = 10_000;
 
-/// Maximum partitions sampled per topic. The rest are assumed to be similar.
+/// The maximum number of partitions per topic that a diagnostics profile samples. The other
+/// partitions are assumed to be similar.
 const PARTITIONS_MAX: usize = 1_000;
 
 /// The fraction of its limit that a quota must have used to be included in a diagnostics profile.
@@ -76,8 +77,8 @@ impl PartitionSamples {
 }
 
 impl Diagnostics {
-    /// Profiles the requests of `about`, such as a topic or a client, and their waits for `ms`
-    /// milliseconds.
+    /// Samples the requests of `about`, such as a topic or a client, for `ms` milliseconds. Returns
+    /// a profile of those requests and of what they waited for.
     pub(super) async fn watch(&self, about: Subject, ms: u32) -> Profile {
         let clock = &self.parts.node_context.env.clock;
         let mut profiles: Vec<PartitionSamples> = match &about {

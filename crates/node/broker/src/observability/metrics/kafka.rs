@@ -14,10 +14,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-/// The percentiles that dashboards choose from.
+/// The quantiles that are exported for each latency in the Kafka-compatible metrics. Dashboards
+/// choose from these.
 const QUANTILES: [&str; 5] = ["0.50", "0.75", "0.95", "0.99", "0.999"];
 
-/// A replica on this node.
+/// The state of one replica on this node, as reported in the Kafka-compatible metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaStats {
     pub(crate) name: TopicPartition,
@@ -142,7 +143,8 @@ impl PreviousScrape {
         (seconds > 0.0).then(|| (end - before).max(0) as f64 / seconds)
     }
 
-    /// Percentiles in milliseconds of one latency component of an API, since the previous scrape.
+    /// Computes an API's latency percentiles in milliseconds since the previous scrape, for one
+    /// part of the request time, such as local processing.
     fn latencies(
         &mut self,
         (api, part): (&'static str, &'static str),
@@ -191,7 +193,8 @@ impl TextWriter {
         self.family(&[name], "gauge", help, &unlabelled(value as f64));
     }
 
-    /// Writes a counter under both its Strimzi and its Confluent name.
+    /// Writes a Prometheus counter twice: under the name that Strimzi's dashboards use and under
+    /// the one that Confluent's use.
     fn counter(&mut self, name: &str, help: &str, series: &Series) {
         let names = [format!("{name}_total"), format!("{name}persec")];
         self.family(&[&names[0], &names[1]], "counter", help, series);

@@ -53,7 +53,7 @@ pub(crate) struct AdminApi {
     pub(crate) diagnostics: Arc<Diagnostics>,
 }
 
-/// Kafka's message for a throttled mutation.
+/// Kafka's error message for an operation that the controller mutation quota rejected.
 const QUOTA_EXCEEDED: &str = "The throttling quota has been exceeded.";
 
 /// Awaits the result of a controller command that has no response body.

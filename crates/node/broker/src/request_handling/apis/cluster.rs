@@ -22,7 +22,8 @@ use std::sync::Arc;
 pub(crate) use metadata_response_cache::EncodedTopics;
 pub(crate) use telemetry::Telemetry;
 
-/// State shared by the cluster handlers.
+/// The state shared by the handlers of cluster-level requests, such as Metadata and
+/// DescribeCluster.
 #[derive(Debug)]
 pub(crate) struct ClusterApi {
     pub(crate) node_context: Arc<NodeContext>,
@@ -36,6 +37,6 @@ pub(crate) struct ClusterApi {
     /// instance.
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) served: Vec<ApiKey>,
-    /// Cache of encoded topics for Metadata responses.
+    /// A cache of already encoded topic entries for Metadata responses.
     pub(crate) encoded_topics: EncodedTopics,
 }

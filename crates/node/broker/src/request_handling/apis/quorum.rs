@@ -12,7 +12,7 @@ use crate::membership::liveness::Liveness;
 use keld_quorum::QuorumHandle;
 use std::sync::Arc;
 
-/// State shared by the quorum handlers.
+/// The state shared by the handlers of requests to the metadata quorum and its controller.
 #[derive(Debug)]
 pub(crate) struct QuorumApi {
     pub(crate) node_context: Arc<NodeContext>,

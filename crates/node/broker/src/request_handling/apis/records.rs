@@ -25,7 +25,8 @@ use tokio::sync::Semaphore;
 /// Further ones are served unfiltered.
 const FILTERED_FETCHES_MAX: usize = 16;
 
-/// State shared by the record handlers.
+/// The state shared by the handlers of requests that read or write records, such as Produce and
+/// Fetch.
 #[derive(Debug)]
 pub(crate) struct RecordsApi {
     node_context: Arc<NodeContext>,
@@ -63,7 +64,7 @@ impl RecordsApi {
         }
     }
 
-    /// Releases the state of a closed connection.
+    /// Discards the queue of waiting Produce requests of a client connection that has closed.
     pub(crate) fn closed(&self, connection_id: u64) {
         self.ordering_queues.forget(connection_id);
     }

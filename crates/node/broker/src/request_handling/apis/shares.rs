@@ -26,7 +26,7 @@ pub(crate) struct SharesApi {
 }
 
 impl SharesApi {
-    /// Releases the state of a closed connection.
+    /// Closes the share sessions of a client connection that has closed.
     pub(crate) fn closed(&self, connection_id: u64) {
         self.shares.closed(connection_id);
     }
@@ -63,7 +63,8 @@ impl SharesApi {
         })
     }
 
-    /// The leader hint, for error codes that indicate a leader change.
+    /// Returns the partition's current leader for the client (KIP-951), if the error code indicates
+    /// that the leader has changed.
     fn hint(
         &self,
         context: &RequestContext,

@@ -27,7 +27,8 @@ use keld_wire::messages::{
 };
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-/// No client can create this topic, whatever its ACLs.
+/// The name of the KRaft metadata topic. No client can create a topic with this name, whatever its
+/// ACLs.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 super::require! {

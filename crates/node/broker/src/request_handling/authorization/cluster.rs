@@ -75,7 +75,8 @@ fn describes(response_filter: &ResponseFilter, topic: Option<&Str>) -> bool {
     topic.is_some_and(|name| response_filter.describes(name))
 }
 
-/// Whether the handler rejects this Metadata request for any principal.
+/// Whether a Metadata request is invalid, so that its handler rejects it regardless of the
+/// principal's permissions.
 fn is_invalid(request: &MetadataRequest, version: i16) -> bool {
     let mut topics = request.topics.iter().flatten();
     if version < TOPIC_IDS_SINCE {

@@ -114,7 +114,8 @@ impl Authorize for LeaveGroupRequest {
     }
 }
 
-/// The error code if the principal may not join the group or describe its subscribed topics.
+/// Returns the authorization error code if the principal may not join the group, or may not
+/// describe the topics that it subscribes to. `None` if both are allowed.
 fn membership(
     permissions: &Permissions<'_>,
     group: &str,

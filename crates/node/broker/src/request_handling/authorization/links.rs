@@ -25,7 +25,8 @@ pub(super) const DENIED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 /// The DELETE operation of IncrementalAlterConfigs.
 const DELETE: i8 = 1;
 
-/// The change that a request makes to the options of one resource.
+/// The change that an AlterConfigs or IncrementalAlterConfigs request makes to the configs of one
+/// resource.
 pub(super) struct ConfigChange<'a> {
     resource: ConfigResource,
     /// The config values that the request sets, by config name. A value of `None` deletes the
@@ -58,7 +59,8 @@ fn resource(resource_type: i8, name: &str) -> ConfigResource {
 }
 
 impl ConfigChange<'_> {
-    /// A link or mirror option that this change sets, alters or removes.
+    /// Returns the name of a cluster link or mirror topic config that this change sets, alters or
+    /// removes, if there is one. `stored` holds the resource's current configs.
     fn link_option<'a>(&'a self, stored: &'a ConfigMap) -> Option<&'a str> {
         // AlterConfigs has to repeat the options that it keeps. A repeated secret still counts as a
         // change, or the response would reveal whether a guess was right.

@@ -6,7 +6,8 @@ use crate::network::quotas::{
 use keld_env::Monotonic;
 use std::sync::{Arc, OnceLock};
 
-/// A client's quota usage handles, valid until any limit changes.
+/// A connection's cached handles to its client's quotas, which avoid a lookup per request. They are
+/// valid until any quota limit changes.
 #[derive(Debug)]
 pub(super) struct QuotaCache {
     pub(super) quotas: Arc<Quotas>,
@@ -15,7 +16,8 @@ pub(super) struct QuotaCache {
     changes: u64,
     user: Box<str>,
     client: Box<str>,
-    /// One handle per quota kind, looked up on first use.
+    /// A handle to the client's quota of each kind, looked up on first use. It is `None` if the
+    /// client has no quota of that kind.
     lines: [OnceLock<Option<QuotaHandle>>; QuotaKind::ALL.len()],
 }
 
@@ -34,12 +36,14 @@ impl QuotaCache {
         ClientIdentity { user: &self.user, client: &self.client }
     }
 
-    /// Whether the cache belongs to this client and the current limits.
+    /// Whether these cached quota handles are still valid: they belong to the client `who`, and no
+    /// quota limit has changed.
     pub(super) fn is_of(&self, who: ClientIdentity<'_>) -> bool {
         self.changes == self.quotas.changes() && self.who() == who
     }
 
-    /// Records usage and returns the throttle time.
+    /// Charges `amount` to the client's quota of this kind and returns how long the client must be
+    /// throttled.
     pub(super) fn charge(&self, kind: QuotaKind, amount: f64, now: Monotonic) -> QuotaDelay {
         let find = || self.quotas.line(kind, QuotaSubject::Client(self.who()));
         let line = self.lines[kind as usize].get_or_init(find);

@@ -29,7 +29,7 @@ use std::time::Duration;
 /// First AddPartitionsToTxn version that only brokers send.
 const BATCHED_SINCE: i16 = 4;
 
-/// A topic's name, id and record bytes.
+/// A topic's name and id, and the number of record bytes that a response holds for it.
 type TopicBytes = (Str, Uuid, usize);
 
 /// Sums the record bytes per topic in a fetch response.
@@ -60,7 +60,8 @@ pub(super) struct Metered {
     connection_id: u64,
     host: IpAddr,
     spent: Duration,
-    /// The throttle time, once computed.
+    /// How long the client must be throttled for this request. `None` until the request has been
+    /// charged to its quotas.
     pause: Mutex<Option<QuotaDelay>>,
 }
 
@@ -123,7 +124,8 @@ impl Dispatch {
         with_throttle(metered, self.answer(context, reply.amended(Box::new(settle)), began))
     }
 
-    /// Reuses the connection's cached quota handles if they are still valid.
+    /// Returns the handles to the quotas of the client `who`. Reuses those cached in the
+    /// connection's `session` if they are still valid.
     fn quota_cache(&self, session: &mut Session, who: ClientIdentity<'_>) -> Arc<QuotaCache> {
         let kept = session.kept.clone().and_then(|kept| kept.downcast::<QuotaCache>().ok());
         kept.filter(|quota_cache| quota_cache.is_of(who)).unwrap_or_else(|| {
@@ -194,7 +196,8 @@ impl Dispatch {
         })
     }
 
-    /// Caps the fetch size at the quota's burst size. Returns whether the request changed.
+    /// Lowers a Fetch request's size limits to the most that the client's and the topics' consume
+    /// quotas allow at once without throttling. Returns whether the request changed.
     fn cap_fetch_size(&self, request: &mut FetchRequest, who: ClientIdentity<'_>) -> bool {
         let burst_size = |subject: QuotaSubject<'_>| {
             self.quotas.burst_size(QuotaKind::Consume, subject).unwrap_or(i32::MAX)
@@ -237,7 +240,8 @@ impl Dispatch {
     }
 }
 
-/// Mutes the connection after the response if the client is throttled.
+/// Wraps `answer` so that, if a quota throttles the client, the broker stops reading from its
+/// connection for the throttle time after the response.
 fn with_throttle(metered: impl Borrow<Metered> + Send + 'static, answer: Answer) -> Answer {
     match answer {
         Answer::Now(outcome) => Answer::Now(metered.borrow().apply_throttle(outcome)),
@@ -348,7 +352,8 @@ impl Metered {
         });
     }
 
-    /// Charges the request's usage and sets the throttle time in the response.
+    /// Charges a request to the client's quotas and writes the resulting throttle time into
+    /// `response`.
     fn settle(&self, response: &mut Response, now: Monotonic) {
         let time = self.time(now);
         let bytes = match (self.what, &mut *response) {
@@ -401,7 +406,8 @@ impl Metered {
         *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some(pause);
     }
 
-    /// Applies the throttle time to the connection after the response.
+    /// Adds the request's quota throttle time to `outcome`, so that the connection is muted for
+    /// that long after the response. Charges the request first if that has not happened yet.
     fn apply_throttle(&self, outcome: Outcome) -> Outcome {
         let known = self.pause.lock().unwrap_or_else(PoisonError::into_inner).take();
         let is_over = matches!(outcome, Outcome::Close);

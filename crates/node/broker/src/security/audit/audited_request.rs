@@ -14,8 +14,8 @@ use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A client request that changes cluster state, held until its result is written to the audit log
-/// by the node that received it.
+/// A client request that changes cluster state. The node that received the request holds it until
+/// it has written the result to the audit log.
 #[derive(Debug)]
 pub(crate) struct AuditedRequest {
     log: Arc<AuditLog>,
@@ -49,7 +49,7 @@ impl AuditedRequest {
         })
     }
 
-    /// Logs the result of a request that this node handled.
+    /// Writes the result of a request that this node handled itself to the audit log.
     pub(crate) fn completed(self, response: &Response) {
         let Self { log, principal, host, api, client_id, changes, .. } = self;
         let caller = Caller { principal: &principal, host, api };
@@ -72,7 +72,8 @@ impl AuditedRequest {
     }
 }
 
-/// The audit report that a controller returns with a forwarded request.
+/// A controller's description of the changes that a forwarded request made. It is returned to the
+/// forwarding broker for its audit log.
 #[derive(Debug)]
 pub(crate) struct AuditReport {
     api: ApiKey,

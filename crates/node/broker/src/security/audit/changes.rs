@@ -51,7 +51,7 @@ pub(crate) const fn is_change(key: ApiKey) -> bool {
     )
 }
 
-/// One resource to be changed.
+/// One resource, such as a topic, that a request asks to change, as described in the audit log.
 #[derive(Debug)]
 struct ChangedResource {
     kind: &'static str,
@@ -60,13 +60,13 @@ struct ChangedResource {
     values: Vec<Value>,
 }
 
-/// The changes that a request asks for.
+/// The changes to cluster state that a request asks for, as described in the audit log.
 #[derive(Debug)]
 pub(crate) struct Changes(Vec<ChangedResource>);
 
-/// The error codes of a request's items.
+/// The error codes that a response gives for the changes in its request, for the audit log.
 enum Outcomes {
-    /// One code for all items.
+    /// A single error code that applies to every change in the audited request.
     One(ErrorCode),
     /// One error code per item, in the order of the request's items.
     InOrder(Vec<ErrorCode>),
@@ -300,7 +300,8 @@ impl Changes {
         Some(Self(items))
     }
 
-    /// Builds one audit event per item from the response.
+    /// Builds one audit event for each resource that the request asked to change, with its result
+    /// taken from `response`.
     pub(crate) fn events(self, response: &Response) -> Vec<Event> {
         if let Response::DeleteAcls(answer) = response {
             return self.deleted_acls(answer);
@@ -334,7 +335,7 @@ impl Changes {
     }
 }
 
-/// A config change, with secret values redacted.
+/// Describes one config change for the audit log, with secret values redacted.
 fn config_change(scope: Scope, name: &str, before: Option<&str>, after: Option<&str>) -> Value {
     let is_secret = is_secret(scope, name);
     let show = |text| if is_secret { HIDDEN } else { text };
@@ -412,7 +413,7 @@ fn replicas(
     value(format!("replicas of partition {index}"), before, asked.replicas.clone())
 }
 
-/// The first error, if any.
+/// Returns the first of `codes` that is an error, or the code `NONE` if there is none.
 fn first_error(codes: impl IntoIterator<Item = ErrorCode>) -> ErrorCode {
     codes.into_iter().find(|code| !code.is_none()).unwrap_or_default()
 }

@@ -21,7 +21,8 @@ use std::time::Duration;
 /// The interval within which identical allowed operations or successful authentications are written
 /// to the audit log only once.
 const DEDUP_INTERVAL: Duration = Duration::from_secs(300);
-/// Maximum distinct events remembered for deduplication. The set is cleared when full.
+/// The maximum number of distinct audit events remembered in order to suppress duplicates. When it
+/// is reached, all are forgotten.
 const SEEN_MAX: usize = 65_536;
 
 /// A node's audit log. It queues events for the writers of each destination.
@@ -74,17 +75,18 @@ impl AuditLog {
         }))
     }
 
-    /// Whether requests of this API are logged with their changes.
+    /// Whether the changes made by requests of this API are written to the audit log.
     pub(crate) fn audits(&self, api: ApiKey) -> bool {
         self.config.changes && is_change(api)
     }
 
-    /// Whether allowed operations, such as reads and writes, are logged.
+    /// Whether operations that the ACLs allow, such as reads and writes, are also written to the
+    /// audit log.
     pub(crate) fn audits_uses(&self) -> bool {
         self.config.uses
     }
 
-    /// Records a denied operation.
+    /// Writes an audit event for an operation that the ACLs denied.
     pub(crate) fn refused(
         &self,
         who: &Caller<'_>,
@@ -104,7 +106,7 @@ impl AuditLog {
         self.record("refusal", [caller_fields(who), what(action), reason]);
     }
 
-    /// Records an allowed operation.
+    /// Writes an audit event for an operation that the ACLs allowed.
     pub(crate) fn used(&self, who: &Caller<'_>, action: Action<'_>) {
         let Action { operation, resource_type, name } = action;
         let key = (who.principal, who.host, operation, resource_type, name);
@@ -125,7 +127,8 @@ impl AuditLog {
         }
     }
 
-    /// Records a failed authentication. `repeated` counts the earlier ones that were suppressed.
+    /// Writes an audit event for a failed authentication. `repeated` is the number of earlier
+    /// failures that were not logged.
     pub(crate) fn login_failed(&self, host: IpAddr, listener: &str, reason: &str, repeated: u64) {
         if self.config.logins {
             let event = json!({
@@ -136,7 +139,8 @@ impl AuditLog {
         }
     }
 
-    /// Records the results of a mutation.
+    /// Writes the audit events in `results`, which describe the outcome of a request that changes
+    /// cluster state.
     pub(crate) fn changed(&self, who: &Caller<'_>, client_id: &str, results: Vec<Event>) {
         let client_id = json!({ "client_id": (!client_id.is_empty()).then_some(client_id) });
         for result in results {
@@ -172,7 +176,8 @@ impl AuditLog {
         queue.next(dropped).await
     }
 
-    /// Reports lines of a batch that could not be written. `is_lost` selects them by index.
+    /// Reports that lines of a batch of audit events could not be written to their destination.
+    /// `is_lost` selects those lines by their index in the batch.
     pub fn lose(
         &self,
         place: AuditDestination,
@@ -183,14 +188,15 @@ impl AuditLog {
         queue.into_iter().for_each(|queue| queue.lose(batch, &is_lost));
     }
 
-    /// Completes when all recorded events have been written.
+    /// Completes when all queued audit events have been written to their destinations.
     pub async fn settled(&self) {
         for queue in &self.queues {
             queue.settled().await;
         }
     }
 
-    /// For each destination: its name, the events recorded and the events dropped.
+    /// Returns, for each destination of the audit log, its name and the numbers of events recorded
+    /// and dropped.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
         self.queues.iter().map(AuditQueue::counts)
     }

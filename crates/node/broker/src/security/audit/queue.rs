@@ -33,19 +33,19 @@ impl AuditDestination {
 pub struct AuditBatch {
     /// The audit log lines, each a JSON object.
     pub lines: Vec<Bytes>,
-    /// The number of dropped audit events that the batch's first line reports, or 0 if the batch
-    /// has no such line.
+    /// The number of audit events that were dropped before this batch, which a notice in its first
+    /// line reports. It is 0 if the batch has no such notice.
     dropped: u64,
 }
 
-/// The events waiting to be written to one destination.
+/// The audit events that wait to be written to one destination, such as the audit log file.
 #[derive(Debug)]
 pub(super) struct AuditQueue {
     pub(super) place: AuditDestination,
     waiting: Mutex<PendingLines>,
     /// Wakes the task that writes the audit events when new ones are queued.
     arrived: Notify,
-    /// Notified when the queue has been written out.
+    /// Notified when all queued audit events have been written.
     written: Notify,
     recorded: AtomicU64,
     lost_events: AtomicU64,
@@ -57,7 +57,7 @@ struct PendingLines {
     bytes: usize,
     /// The number of dropped audit events that have not yet been reported in the audit log.
     dropped: u64,
-    /// Whether a batch is being written.
+    /// Whether a batch of audit events is currently being written to the destination.
     is_writing: bool,
 }
 

@@ -35,8 +35,8 @@ pub(super) struct JwksValidator {
 
 enum KeySource {
     File(PathBuf),
-    /// The OAuth signing keys are downloaded by a background task. Notifying `wanted` triggers a
-    /// refresh, and dropping `_until` stops the task.
+    /// The OAuth provider's signing keys (JWKS) come from a URL, from which a background task
+    /// downloads them. Notifying `wanted` triggers a refresh, and dropping `_until` stops the task.
     Web {
         wanted: Arc<Notify>,
         _until: DropGuard,

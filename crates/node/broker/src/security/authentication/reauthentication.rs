@@ -11,10 +11,11 @@ use keld_wire::ApiKey;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Minimum interval between re-authentications.
+/// The minimum interval between two SASL re-authentications on one connection.
 const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// Serves a connection's requests while its SASL session is valid.
+/// A request handler that serves a connection only while its SASL session is valid, and handles the
+/// connection's re-authentication.
 pub(super) struct ReauthenticatingHandler {
     node_context: Arc<NodeContext>,
     inner: Arc<dyn RequestHandler>,
@@ -27,7 +28,8 @@ struct State {
     since: Monotonic,
     /// The SASL exchange of a re-authentication in progress. `None` at other times.
     handshake: Option<SaslServer>,
-    /// Re-authentication failed. The next request closes the connection.
+    /// Whether the connection's SASL re-authentication has failed. If so, the next request closes
+    /// the connection.
     is_refused: bool,
 }
 
@@ -51,7 +53,8 @@ impl ReauthenticatingHandler {
         state.handshake.is_none() && state.login.ends_at.is_none_or(|ends_at| now < ends_at)
     }
 
-    /// Handles the frame if it belongs to a re-authentication.
+    /// Handles the request in `frame` if it is part of a SASL re-authentication. Returns `None` for
+    /// an ordinary request.
     fn renew(&self, session: &mut Session, frame: &Bytes) -> Option<Answer> {
         let key = frame.first_chunk::<2>().map(|key| i16::from_be_bytes(*key))?;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);

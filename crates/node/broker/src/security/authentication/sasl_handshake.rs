@@ -27,17 +27,20 @@ use std::time::Duration;
 pub(super) struct SaslServer {
     credentials: Arc<ListenerCredentials>,
     state: State,
-    /// The previous session, during re-authentication.
+    /// The connection's previous SASL session during a re-authentication. `None` during the first
+    /// authentication.
     before: Option<SaslSession>,
 }
 
 #[derive(Debug)]
 enum State {
-    /// Expects ApiVersions or SaslHandshake.
+    /// SASL authentication has not started. The client may send ApiVersions or SaslHandshake.
     Initial,
-    /// Expects SaslHandshake.
+    /// The next request that the client must send is SaslHandshake, which chooses the SASL
+    /// mechanism.
     AwaitingHandshake,
-    /// Expects the mechanism's messages, in SaslAuthenticate requests or raw frames.
+    /// The client has chosen a SASL mechanism and must now send its authentication messages, either
+    /// in SaslAuthenticate requests or as raw frames.
     Authenticating { mechanism: Mechanism, exchange: Box<Exchange>, is_framed: bool },
 }
 
@@ -83,7 +86,8 @@ impl SaslServer {
         Self { credentials, state: State::Initial, before: None }
     }
 
-    /// Starts a re-authentication, which expects SaslHandshake.
+    /// Creates the SASL state machine for re-authenticating a connection whose current session is
+    /// `before`. The client must begin with SaslHandshake.
     pub(super) fn again(credentials: Arc<ListenerCredentials>, before: SaslSession) -> Self {
         Self { credentials, state: State::AwaitingHandshake, before: Some(before) }
     }
@@ -193,7 +197,8 @@ impl SaslServer {
         }
     }
 
-    /// Handles a SASL message in a raw frame.
+    /// Handles a SASL message that the client sent as a raw frame, without a SaslAuthenticate
+    /// request around it.
     fn take_plain(&mut self, message: &[u8]) -> SaslAction {
         match self.step(message) {
             Ok((message, None)) => SaslAction::Answer(framed(&message)),

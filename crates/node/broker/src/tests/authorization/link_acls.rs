@@ -17,8 +17,8 @@ use std::time::Duration;
 
 const OPTIONS: [(&str, &str); 3] =
     [AUTHORIZER[0], ("super.users", "User:ANONYMOUS"), ("offsets.topic.num.partitions", "1")];
-/// Enough users that the fingerprints of their ACLs do not fit in one `acls.carried` config value,
-/// where a cluster link records the ACLs that it copied.
+/// The number of users in the test. It is so large that the fingerprints of their ACLs do not fit
+/// in one `acls.carried` config value, in which a cluster link records the ACLs that it copied.
 const USERS: usize = 2_600;
 
 fn allow(principal: &str, resource_type: ResourceType, name: &str) -> Acl {

@@ -6,7 +6,7 @@ use keld_wire::messages as wire;
 use keld_wire::messages::streams_group_heartbeat_request as streams;
 use keld_wire::{ApiKey, Request};
 
-/// The topic, group and transactional id that requests name.
+/// The name that the test requests use for their topic, group and transactional id.
 pub(super) const NAME: &str = "team.orders";
 
 /// A permission: a resource type and an operation.
@@ -22,7 +22,7 @@ pub(super) struct Of {
     pub(super) is_controller: bool,
 }
 
-/// A request that is denied unless the principal has all these permissions.
+/// A test request, with the ACL permissions that a principal needs for it to be allowed.
 pub(super) struct Asked {
     pub(super) needs: Vec<RequiredAcl>,
     pub(super) request: Request,

@@ -26,7 +26,7 @@ fn format_more(disk: &SimDisk, id: i32, number: u64) {
     LogDirectory::format(disk, Path::new("/more"), &meta).unwrap();
 }
 
-/// Replaces the second disk with an empty one.
+/// Replaces the second log directory of broker `id` with an empty one, as after a disk replacement.
 fn lose_disk(disk: &SimDisk, id: i32, number: u64) {
     disk.rename(Path::new("/more"), Path::new("/away")).unwrap();
     format_more(disk, id, number);
@@ -137,7 +137,7 @@ fn fills_the_new_disk(mut cluster: Cluster) {
     assert_eq!(cluster.values(1), ["one", "two"]);
 }
 
-/// An operator who knows that the disk is lost requests an unclean election.
+/// A partition whose disk is lost starts over when an operator requests an unclean leader election.
 #[test]
 fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
     let mut cluster = pair(true);

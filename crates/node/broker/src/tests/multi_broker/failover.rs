@@ -20,7 +20,8 @@ impl Cluster {
         self.controller.1.image().topic(&TopicName::new("t")).unwrap().id
     }
 
-    /// Starts a producer.
+    /// Starts a background producer for one partition of the test topic and waits until it gets
+    /// acknowledgements. Returns the record of their times.
     fn producer(&self, partition: i32) -> Acknowledged {
         let ids: Vec<i32> = self.brokers.keys().copied().collect();
         let acknowledged = produce(self.client.env(), (self.topic_id(), partition), &ids);

@@ -8,7 +8,7 @@ use keld_replication::Role;
 use keld_types::Offset;
 use keld_wire::Rpc;
 
-/// The results of requests sent while the broker was paused.
+/// The responses to the test requests that were sent to a broker while its process was paused.
 struct Answers {
     produced: ErrorCode,
     fetched: ErrorCode,

@@ -108,7 +108,8 @@ fn a_broker_may_stop_without_handing_over() {
         .wait("it is found to be gone", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
 }
 
-/// The controller has no authorizer here. Like Apache Kafka's, it would store the link.
+/// A broker must itself reject an unauthorized change to a cluster link. The controller in this
+/// test has no authorizer, so it would store the link, as Apache Kafka's controller does.
 #[test]
 fn a_broker_does_not_forward_an_unauthorized_link_change() {
     let authorizer = |_| {

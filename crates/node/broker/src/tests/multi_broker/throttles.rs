@@ -16,7 +16,8 @@ const FOLLOWERS: &str = "follower.replication.throttled.replicas";
 const RATE: u64 = 1_000_000;
 
 impl Cluster {
-    /// Sets or deletes options.
+    /// Sets the configs `options` on a config resource, given by type and name. A value of `None`
+    /// deletes the config.
     fn configure(&self, resource: (i8, &str), options: &[(&str, Option<&str>)]) {
         use wire::incremental_alter_configs_request as request;
         let configs = options.iter().map(|(name, value)| request::AlterableConfig {

@@ -19,7 +19,7 @@ fn options(_: i32) -> Vec<(&'static str, String)> {
 }
 
 impl Cluster {
-    /// A producer whose coordinator is this broker.
+    /// Initializes a transactional producer whose transaction coordinator is `broker`.
     fn producer_at(&self, broker: i32) -> Producer {
         for index in 0..1_000 {
             let name = format!("p{}", index % 20);

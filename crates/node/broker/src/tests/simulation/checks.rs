@@ -33,7 +33,7 @@ const MIN_ISR: usize = 2;
 /// leaders, that no later state of the cluster may contradict.
 pub(super) struct Oracle {
     pub(super) plan: Plan,
-    /// The newest state of the cluster that any node had.
+    /// The newest cluster metadata that any simulated node has had.
     image: Arc<ClusterImage>,
     truths: BTreeMap<Key, Truth>,
     /// The last observed state of each replica, by node id, the node's process number (one per
@@ -43,7 +43,7 @@ pub(super) struct Oracle {
     trace: u64,
 }
 
-/// The committed history of a partition.
+/// The committed history of a partition, against which the simulation checks its replicas.
 #[derive(Default)]
 struct Truth {
     batches: Vec<Committed>,
@@ -55,7 +55,7 @@ struct Truth {
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
 }
 
-/// A committed batch.
+/// A record batch that the simulation's invariant checker has seen committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Committed {
     base: i64,
@@ -75,7 +75,7 @@ struct Seen {
     found_end: Option<i64>,
 }
 
-/// A leader's state at the previous check.
+/// The state of a partition's leader at the simulation's previous invariant check.
 #[derive(Clone, Copy)]
 struct Led {
     epoch: LeaderEpoch,
@@ -110,12 +110,13 @@ impl Oracle {
         }
     }
 
-    /// The newest state of the cluster that any node had.
+    /// Returns the newest cluster metadata that any simulated node has had.
     pub(super) fn image(&self) -> &ClusterImage {
         &self.image
     }
 
-    /// A hash of every observed state, to test determinism.
+    /// Returns a hash of every cluster state that the simulation observed. Equal hashes for the
+    /// same seed show that the simulation is deterministic.
     pub(super) fn trace(&self, steps: u64) -> u64 {
         mix(self.trace, steps)
     }
@@ -296,8 +297,9 @@ impl Oracle {
         Ok(())
     }
 
-    /// Compares a replica with the committed history: all of it if the replica is electable,
-    /// otherwise up to its own high watermark.
+    /// Checks a replica's log against the partition's committed history. A replica that could be
+    /// elected leader must have all of it. Any other replica is checked up to its own high
+    /// watermark.
     fn verify(
         &mut self,
         key: Key,
@@ -375,7 +377,8 @@ impl Oracle {
         Ok(found.len())
     }
 
-    /// Whether every replica's log end and high watermark are at the committed end.
+    /// Whether every replica has caught up: its log end offset and its high watermark both equal
+    /// the end of the partition's committed records.
     pub(super) fn is_replicated(&self, slots: &[Slot]) -> bool {
         self.plan.keys().into_iter().all(|key| {
             let topic = &self.plan.topics[key.0];

@@ -16,20 +16,20 @@ use std::time::Duration;
 /// The clients' request timeout.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The number of consecutive `OUT_OF_ORDER_SEQUENCE_NUMBER` errors that a simulated producer
-/// tolerates. A deposed leader causes some, but cannot stay reachable for this many, so more mean
-/// that records were lost.
+/// tolerates. A deposed leader causes some such errors, but does not stay reachable long enough to
+/// cause this number. More errors therefore mean that records were lost.
 const OUT_OF_ORDER_MAX: u32 = 500;
 
 /// Identifies a partition in the simulation: the index of its topic in the list of simulated
 /// topics, and its partition index.
 pub(super) type Key = (usize, i32);
 
-/// The responses that the clients received.
+/// The acknowledgements and records that the simulated clients have received.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// The value of each acknowledged record.
+    /// The value of each acknowledged record, by partition and offset.
     pub(super) acknowledged: BTreeMap<(Key, i64), Bytes>,
-    /// The offset after the last acknowledged record.
+    /// For each partition, the offset after its last acknowledged record.
     pub(super) acknowledged_end: BTreeMap<Key, i64>,
     /// The value that a consumer read at each offset.
     pub(super) read: BTreeMap<(Key, i64), Bytes>,
@@ -37,11 +37,11 @@ pub(super) struct History {
     pub(super) produced: BTreeMap<(Key, u32), i32>,
     /// The number of producers that are still running.
     pub(super) producing: usize,
-    /// The first response that violates a guarantee.
+    /// A description of the first response to a simulated client that violated a guarantee, if any.
     pub(super) wrong: Option<String>,
 }
 
-/// A topic as the clients address it.
+/// A topic that the simulated clients produce to and consume from.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) name: String,
@@ -182,7 +182,8 @@ impl Clients {
         }
     }
 
-    /// Produces until stopped. An error describes a response that must never occur.
+    /// Runs one simulated producer on the partition `key` until it is stopped. An `Err` describes a
+    /// broker response that must never occur.
     async fn produce(&self, key: Key, number: u32) -> Result<(), String> {
         let (id, epoch) = self.producer_id().await;
         let mut next = 0;
@@ -348,7 +349,8 @@ impl Clients {
         is_served.then_some(partition)
     }
 
-    /// Adds fetched records to the history, and returns the next position.
+    /// Records the fetched `records` in the history of what simulated consumers have read, and
+    /// returns the next offset to fetch.
     fn take(&self, key: Key, position: i64, records: Bytes) -> Result<i64, String> {
         let mut next = position;
         // The last batch may be incomplete.

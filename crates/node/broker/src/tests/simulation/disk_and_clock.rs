@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The machine's faults, which can change while a node runs.
+/// The faults injected into a simulated machine, a slow disk and clock skew. They can change while
+/// its node runs.
 #[derive(Debug, Default)]
 pub(super) struct Machine {
-    /// How long work on the disk takes, in milliseconds.
+    /// The delay that is added to each operation of the simulated disk, in milliseconds.
     disk_ms: AtomicU64,
-    /// The wall clock's offset, in milliseconds.
+    /// How far the simulated machine's wall clock is shifted from the true time, in milliseconds.
     wall_shift_ms: AtomicI64,
 }
 

@@ -37,7 +37,8 @@ const INJECTED_LINK_BUGS: [(InjectedBug, u64); 5] = [
     (InjectedBug::LinkOverwritesOffsets, 1),
 ];
 
-/// The number of seeds within which a bug must be detected.
+/// The number of simulation runs, each with another random seed, within which an injected bug must
+/// be detected.
 const SEEDS_PER_BUG: u64 = 1000;
 
 #[test]

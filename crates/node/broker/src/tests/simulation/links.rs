@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// The simulated time between two checks of the mirror lag that the cluster link reports.
 const STEP: Duration = Duration::from_millis(100);
-/// The simulated time after which a seed counts as stuck.
+/// The simulated time after which a run of the cluster link simulation counts as stuck.
 const DURATION_MAX: Duration = Duration::from_secs(600);
 /// The number of seeds for the cluster link simulation, unless the environment variable
 /// `KELD_SIM_LINK_SEEDS` is set.

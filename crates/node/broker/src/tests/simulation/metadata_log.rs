@@ -12,7 +12,8 @@ use std::sync::Arc;
 const LOG: &str = "/data/__cluster_metadata-0/00000000000000000000.log";
 const STATE: &str = "/data/__cluster_metadata-0/quorum-state";
 
-/// The facts about the quorum that no later state may contradict.
+/// The facts observed about the simulated metadata quorum, such as votes and committed batches,
+/// that no later state may contradict.
 #[derive(Default)]
 pub(super) struct MetadataLogs {
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
@@ -20,7 +21,7 @@ pub(super) struct MetadataLogs {
     votes: BTreeMap<(i32, i64), i64>,
     /// Each node's `quorum-state` file at the previous check.
     states: BTreeMap<i32, Vec<u8>>,
-    /// Committed batches: base offset and checksum.
+    /// The base offset and checksum of each batch that was seen committed in the metadata log.
     committed: Vec<(i64, u32)>,
     /// The highest metadata log high watermark seen for each process, by node id and process
     /// number.

@@ -35,7 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// checks on it.
 pub(super) struct Mirror {
     pub(super) slot: Slot,
-    /// The task that creates the link has been started.
+    /// Whether the task that creates the simulated cluster link has been started.
     has_link: bool,
     /// How many batches of each mirror partition have been verified as equal to the source's.
     verified: BTreeMap<Key, usize>,
@@ -54,7 +54,8 @@ impl Mirror {
         }
     }
 
-    /// Restarts the node when that is due, and creates the link once the node runs.
+    /// Restarts the simulated mirror cluster's node when its restart is due, and creates the
+    /// cluster link once the node is running.
     pub(super) fn tend(
         &mut self,
         simulation: &mut Simulation,
@@ -143,7 +144,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Whether every topic has its mirror.
+    /// Whether the mirror cluster has a mirror of every topic in the simulation's `plan`.
     pub(super) fn has_all(&self, plan: &Plan) -> bool {
         let is_paused = self.slot.life().is_some_and(|life| life.is_paused);
         let node = self.slot.node().filter(|_| !is_paused);
@@ -153,7 +154,8 @@ impl Mirror {
         })
     }
 
-    /// Fails all topics over, and writes to each partition.
+    /// Fails over all mirror topics, which makes them writable, and then writes to each of their
+    /// partitions.
     pub(super) fn take_over(
         &mut self,
         simulation: &mut Simulation,
@@ -202,7 +204,8 @@ fn peer(client: &Process) -> Peer {
     Peer::new(client.env(), "operator", Address { host: host(SECOND), port: 9092 })
 }
 
-/// Changes options of a topic, or of all brokers.
+/// Builds the IncrementalAlterConfigs entry that changes the configs `options` of a topic or of all
+/// brokers.
 fn altering(
     resource_type: ConfigResourceType,
     name: &str,

@@ -23,18 +23,19 @@ pub(super) struct Slot {
     pub(super) id: i32,
     properties: Properties,
     pub(super) machine: Arc<Machine>,
-    /// The number of processes started so far.
+    /// The number of times that this simulated node's process has been started.
     pub(super) life: u64,
     pub(super) state: State,
-    /// When the current pause or disk slowdown ends.
+    /// The time at which the process pause or disk slowdown that was injected into this simulated
+    /// node ends.
     pub(super) heals_at: Option<Monotonic>,
 }
 
-/// Whether a node runs.
+/// Whether a simulated node's process is running or down.
 pub(super) enum State {
     /// The node has no process. The next one starts at the time `until`.
     Down { disk: SimDisk, until: Monotonic },
-    /// The node's process exists.
+    /// The simulated node's process has been started and has not ended.
     Up(Life),
 }
 
@@ -42,12 +43,14 @@ pub(super) enum State {
 pub(super) struct Life {
     pub(super) process: Process,
     started: Arc<OnceLock<Arc<Node>>>,
-    /// The error that ended the node.
+    /// The fatal error that ended the simulated node's process, once there is one.
     failed: Arc<OnceLock<String>>,
-    /// During a clean stop: its completion flag and its deadline.
+    /// Set while the simulated node is shutting down cleanly: a flag that is set when the shutdown
+    /// completes, and the deadline for it.
     stopping: Option<(Arc<OnceLock<()>>, Monotonic)>,
     pub(super) is_paused: bool,
-    /// A disk fault was injected, so a failure is expected.
+    /// Whether a disk fault was injected into this process, so that a fatal error of the node is
+    /// expected.
     may_fail: bool,
 }
 
@@ -122,7 +125,7 @@ pub(super) fn planned_properties(id: i32, plan: &Plan) -> Properties {
     properties
 }
 
-/// All five nodes, not yet started.
+/// Creates the five nodes of the simulated cluster, without starting them.
 pub(super) fn slots(plan: &Plan) -> Vec<Slot> {
     (1..=NODES).map(|id| Slot::new(id, formatted(id), planned_properties(id, plan))).collect()
 }
@@ -141,7 +144,8 @@ impl Slot {
         }
     }
 
-    /// The node that runs here, once it has started.
+    /// Returns the running `Node` of this simulated machine. `None` while it is down or still
+    /// starting.
     pub(super) fn node(&self) -> Option<&Arc<Node>> {
         self.life()?.node()
     }
@@ -207,7 +211,8 @@ impl Slot {
         true
     }
 
-    /// Stops the node as an operator does.
+    /// Begins a clean shutdown of the simulated node. Returns `false` if the node is not running,
+    /// is paused or is already stopping.
     pub(super) fn stop(&mut self, now: Monotonic) -> bool {
         let State::Up(life) = &mut self.state else { return false };
         let Some(node) = life.started.get().cloned() else { return false };

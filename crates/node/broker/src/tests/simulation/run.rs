@@ -23,13 +23,14 @@ const STEP: Duration = Duration::from_millis(10);
 const FULL_EVERY: u32 = 300;
 /// One simulation seed in this many includes transactions, which make a run a third slower.
 const TRANSACTIONS_EVERY: u64 = 5;
-/// One seed in this many has a second cluster that mirrors the first.
+/// The simulation adds a second cluster that mirrors the first once in this number of consecutive
+/// random seeds.
 const MIRROR_EVERY: u64 = 25;
 const MIRRORED: u64 = 6;
 /// How long a cluster without faults may take to start or to converge.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The report of a failed seed.
+/// The report of a simulation run that failed.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) seed: u64,
@@ -38,10 +39,11 @@ pub(super) struct Failure {
     pub(super) journal: String,
 }
 
-/// The statistics of a seed that passed.
+/// The statistics of a simulation run that passed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Report {
-    /// A hash of every observed state, to test determinism.
+    /// A hash of every cluster state that the simulation observed. Equal hashes for the same seed
+    /// show that the simulation is deterministic.
     pub(super) trace: u64,
     pub(super) simulated: Duration,
     pub(super) steps: u64,
@@ -60,7 +62,8 @@ struct World {
     clients: Option<Arc<Clients>>,
     transactional_producers: Option<Arc<TransactionalProducers>>,
     mirror: Option<Mirror>,
-    /// Pairs of hosts that are disconnected, until a time.
+    /// The injected network partitions: the pairs of hosts that cannot reach each other, and the
+    /// time at which each partition ends.
     cuts: Vec<(Vec<(String, String)>, Monotonic)>,
     looks: u32,
     faults: u64,
@@ -77,7 +80,8 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
 }
 
 impl World {
-    /// Builds the report or the failure of this seed.
+    /// Builds the result of the simulation run for `seed`: its statistics if `outcome` is `Ok`, or
+    /// else a failure report.
     fn report(&mut self, seed: u64, outcome: Result<(), String>) -> Result<Report, Box<Failure>> {
         let world = self;
         match outcome {
@@ -317,7 +321,8 @@ impl World {
         }
     }
 
-    /// Restarts nodes that are due, removes those that ended, and ends expired faults.
+    /// Restarts the simulated nodes whose restart is due, cleans up the processes that have ended,
+    /// and ends the injected faults that have expired.
     fn supervise(&mut self) -> Result<(), String> {
         let now = self.now();
         for at in 0..self.slots.len() {

@@ -3,10 +3,10 @@
 use keld_env::sim::SplitMix;
 use std::time::Duration;
 
-/// How many nodes there are.
+/// The number of nodes in the simulated cluster.
 pub(super) const NODES: i32 = 5;
 
-/// A kind of fault.
+/// A kind of fault that the simulation can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
     /// A process is killed; its disk keeps what was written.
@@ -15,13 +15,14 @@ pub(super) enum Fault {
     PowerLoss,
     /// All machines lose their power at once.
     PowerLossOfAll,
-    /// A node is stopped as an operator does it, and started again.
+    /// A node is shut down cleanly and then started again.
     Stop,
     /// A process is paused, as by SIGSTOP.
     Pause,
     /// Groups of hosts cannot reach each other.
     Partition,
-    /// One host cannot reach another, which can reach it.
+    /// A one-way network partition: one host cannot reach another, but the reverse direction still
+    /// works.
     OneWay,
     /// Connections between two hosts are reset.
     Reset,
@@ -47,7 +48,7 @@ const FAULTS: [Fault; 11] = [
     Fault::ClockJump,
 ];
 
-/// A topic to be created.
+/// The settings of a topic that the simulation creates.
 #[derive(Clone, Debug)]
 pub(super) struct TopicPlan {
     pub(super) name: String,

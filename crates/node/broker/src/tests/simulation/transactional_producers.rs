@@ -24,7 +24,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const TRANSACTIONAL_PRODUCERS: u32 = 2;
 /// The transaction timeout: short enough to expire during the faults.
 const TIMEOUT_MS: i32 = 6000;
-/// The maximum number of polls of a partition's end while a transaction is still open.
+/// The maximum number of times that the simulation polls a partition's end offset while it waits
+/// for an open transaction to finish.
 const CLOSED_TRIES_MAX: u32 = 300;
 
 /// The FindCoordinator key type for a group id.
@@ -36,11 +37,13 @@ const TRANSACTION: i8 = 1;
 enum End {
     Committed,
     Aborted,
-    /// The producer was fenced before its commit was answered.
+    /// The transaction's outcome is unknown, because the producer was fenced before its commit was
+    /// answered.
     Unknown,
 }
 
-/// The outcomes and records that producers and consumers have seen.
+/// The transaction outcomes that the simulated producers have seen, and the records that the
+/// simulated consumers have read.
 #[derive(Debug, Default)]
 struct Ledger {
     /// The outcome of each transaction, by producer number and transaction number.
@@ -49,7 +52,8 @@ struct Ledger {
     followed: BTreeMap<i32, Vec<Written>>,
 }
 
-/// A record: its producer, and the number of its transaction.
+/// Identifies a record in the simulation by the number of its producer and the number of that
+/// producer's transaction.
 type Written = (u32, i32);
 
 /// The transactional producers and their consumers.
@@ -258,7 +262,8 @@ impl TransactionalProducers {
         }
     }
 
-    /// Ends a transaction; the producer is ready for the next one then.
+    /// Commits or aborts the producer's transaction, according to `committed`. Afterwards the
+    /// producer is ready for its next transaction.
     async fn end(&self, producer: &mut Producer, committed: bool) -> Result<(), Fenced> {
         let request = || wire::EndTxnRequest {
             transactional_id: producer.name.as_str().into(),

@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The upper half of every directory UUID.
+/// The upper 64 bits of every log directory UUID in the test scenarios.
 const DIRECTORIES: u64 = 77;
 
 pub(super) struct World {
@@ -28,9 +28,9 @@ pub(super) struct World {
     next_offset: i64,
     drawn: u64,
     now: Duration,
-    /// The incarnation of each broker's process.
+    /// The number that identifies each broker's current process, by broker ID.
     incarnations: BTreeMap<i32, u64>,
-    /// The epoch that each broker believes it has.
+    /// The broker epoch that each test broker believes it has, by broker ID.
     epochs: BTreeMap<i32, i64>,
     out: String,
 }

@@ -13,20 +13,21 @@ use keld_replication::Partition;
 use keld_types::{ErrorCode, LeaderEpoch, Offset};
 use std::sync::Arc;
 
-/// Maximum bytes copied per step.
+/// The maximum number of bytes that one step copies when a replica is moved to another log
+/// directory.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Why a replica did not move.
+/// The reason why moving a replica to another log directory failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MoveError {
     /// The replica move was cancelled, because another log directory was requested or the node is
     /// shutting down.
     #[error("the move was cancelled")]
     Cancelled,
-    /// The partition was deleted, or its directory failed.
+    /// The replica move ended because the partition was deleted or its log directory failed.
     #[error("the replica is no longer online")]
     Gone,
-    /// The controller rejected the new directory.
+    /// The controller refused to assign the moving replica to its new log directory.
     #[error("the controller refused the new directory: {0}")]
     NotAssigned(ErrorCode),
     /// A blocking task of the replica move panicked. Holds the task's name.
@@ -38,12 +39,12 @@ pub(crate) enum MoveError {
     /// Appending a batch to the replica's copy in the new log directory failed.
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// The replica cannot be read.
+    /// Reading the replica's log in order to copy it to another log directory failed.
     #[error("cannot read the replica: {0}")]
     Read(#[from] std::io::Error),
 }
 
-/// The result of a copy step.
+/// The result of one step of copying a replica to another log directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Copied {
     pub(crate) bytes: usize,
@@ -93,8 +94,8 @@ impl Copying {
         self.partition.with_log(work).unwrap_or(Err(MoveError::Gone))
     }
 
-    /// Copies up to `bytes_max` bytes, but at least one batch. Flushes the copy once it has caught
-    /// up.
+    /// Copies up to `bytes_max` bytes of a moving replica to its new log directory, but at least
+    /// one batch. Flushes the copy once it has caught up with the replica.
     pub(crate) fn step(
         &self,
         copy: &mut PartitionLog,
@@ -195,7 +196,8 @@ impl Copying {
     }
 }
 
-/// Truncates the copy to match the replica and returns the next offset to copy.
+/// Truncates the copy in the new log directory so that it matches the moving replica's log, and
+/// returns the next offset to copy.
 fn truncate_to_match(
     log: &PartitionLog,
     copy: &mut PartitionLog,

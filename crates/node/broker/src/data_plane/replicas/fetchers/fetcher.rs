@@ -44,7 +44,7 @@ pub(super) struct Fetcher {
     lag_max: AtomicI64,
 }
 
-/// A change to the fetcher's partition set.
+/// A change to the set of partitions that a replica fetcher replicates.
 #[derive(Debug)]
 enum PartitionChange {
     Add(Arc<Partition>),
@@ -69,7 +69,7 @@ impl Fetcher {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether added partitions are waiting to be fetched.
+    /// Whether partitions were added to this replica fetcher that it has not started fetching yet.
     fn has_new(&self) -> bool {
         self.inbox().iter().any(|moved| matches!(moved, PartitionChange::Add(_)))
     }
@@ -108,7 +108,8 @@ impl Tracked {
     }
 }
 
-/// The plan for one fetch request.
+/// The plan for a replica fetcher's next request: which partitions to fetch from which position,
+/// and which to omit or throttle.
 #[derive(Default)]
 struct FetchPlan {
     /// The fetch position of each partition whose entry in the fetch session may have changed.
@@ -116,7 +117,7 @@ struct FetchPlan {
     positions: Vec<(Key, Option<FollowerPosition>)>,
     /// The partitions that this fetch request omits because they are backing off or throttled.
     left_out: BTreeSet<Key>,
-    /// The byte limits of the throttled partitions.
+    /// The maximum bytes to fetch for each partition that is subject to the replication throttle.
     throttled: BTreeMap<Key, i32>,
     /// How long until the replication throttle lets the omitted partitions be fetched again. `None`
     /// if it omits none.
@@ -133,7 +134,7 @@ impl FetchPlan {
     }
 }
 
-/// The state of a fetcher task.
+/// The state of a replica fetcher's task, which replicates partitions from one leader.
 struct Task {
     node_context: Arc<NodeContext>,
     shared: Arc<Shared>,
@@ -145,15 +146,16 @@ struct Task {
     /// the last one, and those that are out of sync, backing off or waiting for a flush.
     unsettled: BTreeSet<Key>,
     interrupted_at: Monotonic,
-    /// Whether the last connection attempt was refused.
+    /// Whether the leader refused the replica fetcher's last connection attempt.
     is_refused: bool,
 }
 
-/// The result of a fetch request.
+/// The result of one fetch request from a replica fetcher to the leader.
 enum Outcome {
     Answered(Box<FetchResponse>),
     Failed(PeerError),
-    /// The request was abandoned because partitions were added.
+    /// The replica fetcher abandoned its pending fetch request in order to include newly added
+    /// partitions.
     Interrupted,
     Stopping,
 }
@@ -243,7 +245,8 @@ impl Task {
         true
     }
 
-    /// Records a refused connection, so that clients are not sent to that leader.
+    /// Marks the leader as unreachable if `error` is a refused connection, so that clients are not
+    /// sent to that leader.
     fn note_refusal(&mut self, error: &PeerError) {
         let leader = self.fetcher.leader;
         if !matches!(error, PeerError::Connect { is_refused: true, .. }) {
@@ -307,7 +310,8 @@ impl Task {
         }
     }
 
-    /// Fetches a partition from its current position, unless its leader has changed.
+    /// Adds a partition to this replica fetcher, or updates its fetch position, and backs it off
+    /// until `until`. Removes the partition instead if it no longer follows this fetcher's leader.
     fn track(&mut self, partition: Arc<Partition>, until: Monotonic) {
         let key = key_of(&partition);
         self.unsettled.insert(key);
@@ -358,7 +362,8 @@ impl Task {
         keys.iter().for_each(|key| self.delay(key));
     }
 
-    /// Flushes the partitions whose next fetch offset must be durable.
+    /// Flushes the logs of the follower partitions that must have their records on disk before they
+    /// report their next fetch offset to the leader.
     async fn flush(&mut self) {
         let waiting = self.unsettled.iter().filter_map(|key| {
             let Tracked { partition, position, .. } = self.tracked.get(key)?;
@@ -379,7 +384,8 @@ impl Task {
         }
     }
 
-    /// Waits for new partitions, or for a backoff or throttle to end.
+    /// Waits until the replica fetcher has something to fetch again: partitions are added, or a
+    /// backoff or throttle ends.
     async fn idle(&mut self, now: Monotonic, pause: Option<Duration>) -> bool {
         // Those that are ready are throttled.
         let waiting = self.tracked.values().filter(|tracked| tracked.until > now);
@@ -551,7 +557,8 @@ impl Task {
         }
     }
 
-    /// Logs a response that could not be applied and backs the partition off.
+    /// Logs that the leader's fetch response could not be applied to a follower partition, and
+    /// delays that partition's next fetch.
     fn refused(&mut self, key: &Key, partition: &Partition, error: &PartitionError) {
         if self.node_context.is_stopping() {
             return;
@@ -587,7 +594,8 @@ impl Task {
         self.after_truncation(key, &partition, cut);
     }
 
-    /// Handles `OFFSET_OUT_OF_RANGE` by resetting the log to the leader's range.
+    /// Handles `OFFSET_OUT_OF_RANGE` in a replica fetch by moving the follower's log back into the
+    /// offset range of the leader's log.
     async fn reset(
         &mut self,
         key: &Key,

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Backoff after a retriable error.
+/// The backoff before ISR changes are sent to the controller again after a retriable error.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A partition and its proposed ISR change.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// The first Fetch version that identifies topics by id. The replica fetcher requires it.
 pub(super) const FETCH_VERSION_MIN: i16 = 13;
-/// First version in which a follower sends its broker epoch.
+/// The first Fetch version in which a follower sends its broker epoch.
 const REPLICA_STATE_SINCE: i16 = 15;
 
 /// The special ListOffsets timestamp that asks for the log end offset. `EARLIEST` asks for the log
@@ -31,11 +31,12 @@ pub(super) struct FetchLimits {
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
     pub(super) partition_max_bytes: i32,
-    /// Lower byte limits for throttled partitions.
+    /// The reduced byte limit in this fetch for each partition that is subject to the replication
+    /// throttle.
     pub(super) throttled: BTreeMap<Key, i32>,
 }
 
-/// Builds a Fetch request from a session update.
+/// Builds a follower's Fetch request from the changes to its fetch session.
 pub(super) fn fetch(
     limits: &FetchLimits,
     update: &SessionUpdate<Key, FollowerPosition>,

@@ -3,7 +3,7 @@
 use keld_types::ErrorCode;
 use std::collections::BTreeMap;
 
-/// The epoch of a full fetch.
+/// The fetch session epoch that marks a request as a full fetch, which opens a new session.
 const INITIAL_EPOCH: i32 = 0;
 
 /// A fetch session with one leader. `K` identifies a partition and `P` is its fetch position.
@@ -11,16 +11,18 @@ const INITIAL_EPOCH: i32 = 0;
 pub(crate) struct Session<K, P> {
     id: i32,
     epoch: i32,
-    /// The last position sent for each partition.
+    /// The fetch position that was last sent to the leader, for each partition in the fetch
+    /// session.
     sent: BTreeMap<K, P>,
 }
 
-/// The session fields and partition changes of one request.
+/// The session id, session epoch and partition changes to send in one request of a fetch session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SessionUpdate<K, P> {
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
-    /// Partitions that are new or whose position changed.
+    /// The partitions to list in the Fetch request, because they are new to the fetch session or
+    /// their fetch position changed.
     pub(crate) named: Vec<(K, P)>,
     /// The partitions to remove from the fetch session.
     pub(crate) forgotten: Vec<K>,
@@ -72,8 +74,9 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
         update
     }
 
-    /// Applies a response's session fields. Returns `false` on an error: the response's partitions
-    /// must then be ignored, and the next request is a full fetch.
+    /// Updates the fetch session from a Fetch response's error code and session id. Returns `false`
+    /// on an error: the response's partitions must then be ignored, and the next request is a full
+    /// fetch.
     pub(crate) fn take(&mut self, error_code: ErrorCode, session_id: i32) -> bool {
         if !error_code.is_none() {
             self.restart();
@@ -98,13 +101,14 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
         self.sent.clear();
     }
 
-    /// The last position sent for a partition.
+    /// Returns the fetch position that was last sent to the leader for the partition `key`.
     pub(crate) fn sent(&self, key: &K) -> Option<&P> {
         self.sent.get(key)
     }
 }
 
-/// Whether the error only means that the session is lost, so a full fetch recovers.
+/// Whether a Fetch error code only means that the fetch session was lost, so that a full fetch
+/// recovers from it.
 pub(crate) fn is_lost(code: ErrorCode) -> bool {
     matches!(
         code,

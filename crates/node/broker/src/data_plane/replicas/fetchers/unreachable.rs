@@ -42,7 +42,7 @@ impl Unreachable {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a refused connection.
+    /// Records that the leader `id` refused a replica fetcher's connection at `now`.
     pub(super) fn note_refused(&self, id: BrokerId, epoch: BrokerEpoch, now: Monotonic) {
         let mut refused = self.refused();
         match refused.get_mut(&id).filter(|known| known.epoch == epoch) {
@@ -80,7 +80,7 @@ mod tests {
     use crate::common::cluster_view::fixture;
 
     const ID: BrokerId = BrokerId::new(1);
-    /// The fixture's broker epoch.
+    /// The broker epoch of the brokers in these tests.
     const EPOCH: BrokerEpoch = BrokerEpoch::new(10);
     const EARLY: Monotonic = Duration::from_secs(5);
 

@@ -8,10 +8,10 @@ use keld_types::{BrokerId, ClusterId, DirectoryId, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The log directories cannot be used.
+/// The reason why a node cannot start with its configured log directories.
 #[derive(Debug, thiserror::Error)]
 pub enum LogsError {
-    /// A directory was never formatted.
+    /// A log directory has no `meta.properties`, because it was never formatted.
     #[error(
         "No `meta.properties` found in {} (have you run `keld storage format` to format the directory? If it was formatted before, is its disk mounted?)",
         path.display()
@@ -20,7 +20,7 @@ pub enum LogsError {
         /// The log directory that has no `meta.properties`.
         path: PathBuf,
     },
-    /// A directory belongs to another cluster.
+    /// A log directory belongs to another cluster, according to its `meta.properties`.
     #[error(
         "Invalid cluster.id in: {}. Expected {expected}, but read {found}",
         path.display()
@@ -33,7 +33,7 @@ pub enum LogsError {
         /// The cluster id found in this log directory's `meta.properties`.
         found: ClusterId,
     },
-    /// A directory belongs to another node.
+    /// A log directory belongs to another node, according to its `meta.properties`.
     #[error(
         "node.id is {expected} in the configuration, but {} belongs to node {found}: set \
          node.id={found} if the data is this node's, or use empty directories in log.dirs for a \
@@ -73,10 +73,10 @@ pub enum LogsError {
         /// The error that occurred while opening the metadata log directory.
         error: LogError,
     },
-    /// The metadata log is not where it belongs.
+    /// The metadata log is not in the directory where the configuration expects it.
     #[error(transparent)]
     Metadata(#[from] MisplacedMetadata),
-    /// No directory can be used.
+    /// None of the directories in `log.dirs` can be used.
     #[error(
         "Shutdown broker because none of the specified log dirs from {dirs} can be created or validated"
     )]
@@ -86,15 +86,17 @@ pub enum LogsError {
     },
 }
 
-/// A directory cannot be opened.
+/// The reason why one log directory cannot be opened at startup.
 pub(super) enum OpenError {
-    /// The error is fatal for the whole node, which must not start.
+    /// Opening a log directory failed with an error that is fatal for the whole node, which must
+    /// not start.
     Refused(LogsError),
     /// Only this log directory failed, so it is marked as offline.
     Failed(LogError),
 }
 
-/// The cluster id, and each directory's `meta.properties` or read error.
+/// The result of checking the log directories at startup: the cluster id, and each directory's
+/// `meta.properties` or the error from reading it.
 pub(super) type Checked = (Option<ClusterId>, Vec<(PathBuf, Result<MetaProperties, LogError>)>);
 
 /// Reads and cross-checks `meta.properties` of all directories. Writes nothing.

@@ -31,7 +31,7 @@ const NAMED_MAX: usize = 10;
 pub(crate) struct OpenRequest {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: TopicId,
-    /// The directory assigned in the metadata.
+    /// The log directory that the cluster metadata assigns to the replica, if any.
     pub(crate) assigned: Option<DirectoryId>,
     pub(crate) history: ReplicaHistory,
     pub(crate) config: LogConfig,
@@ -49,7 +49,7 @@ pub(crate) enum ReplicaHistory {
     Complete,
 }
 
-/// A log cannot be opened.
+/// The reason why a replica's log cannot be opened or created in any log directory.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlacementError {
     /// The log directory assigned to the replica is missing.
@@ -62,7 +62,7 @@ pub(crate) enum PlacementError {
          after an unclean election", copy.display()
     )]
     StaleCopy {
-        /// The directory that is missing.
+        /// The id of the replica's assigned log directory, which is missing.
         directory: DirectoryId,
         /// The log directory that holds the possibly outdated copy of the replica.
         copy: PathBuf,
@@ -70,10 +70,10 @@ pub(crate) enum PlacementError {
     /// The replica has no assigned log directory, and its log may be in one that is offline.
     #[error("it may be in an offline log directory")]
     Unknown,
-    /// No directory accepts a new log.
+    /// No log directory is available in which to create the replica's log.
     #[error("no log directory is available: all are offline or cordoned")]
     NoDirectory,
-    /// The log or its directory fails.
+    /// Opening the replica's log failed with an error in the log or its log directory.
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -104,16 +104,18 @@ impl ReplicaHistory {
     }
 }
 
-/// The index of the directory in which a log was found or will be created.
+/// The index of the log directory in which a replica's log was found or will be created.
 enum Placement {
     Found(usize),
     Create(usize),
 }
 
 impl LogDirectories {
-    /// Opens a partition's log where it was found. Otherwise creates it in the requested directory,
-    /// the assigned one, or the one with the fewest partitions, in that order. A directory with the
-    /// same name but another topic id is renamed as stray. Blocks.
+    /// Opens a partition's log in the log directory where it was found at startup. If none was
+    /// found, creates the log. The order of preference is then the directory that
+    /// AlterReplicaLogDirs requested, the one assigned in the metadata, and the one with the fewest
+    /// partitions. An existing partition directory with the same name but another topic id is
+    /// renamed as stray. Blocks.
     pub(crate) fn open_partition(
         &self,
         wanted: &OpenRequest,

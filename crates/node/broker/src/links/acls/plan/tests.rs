@@ -34,7 +34,7 @@ fn names(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-/// A link with the ACLs of the source cluster and of this one.
+/// A test fixture: a cluster link with the ACLs of its source cluster and of this cluster.
 struct Setup {
     config: LinkConfig,
     at_source: Vec<Acl>,
@@ -72,7 +72,8 @@ impl Setup {
         assert_eq!(next(self), self.carried);
     }
 
-    /// The `candidates` that `user` may access in this cluster.
+    /// Returns those resource names in `candidates` that the ACLs of this cluster allow `user` to
+    /// access.
     fn allowed<'a>(&self, user: &str, resource_type: &str, candidates: &[&'a str]) -> Vec<&'a str> {
         let acls: Vec<Acl> = self.carried.union(&self.local).cloned().collect();
         let rules = CompiledAcls::new(&AuthorizerConfig::default(), &acls);

@@ -27,7 +27,7 @@ use std::sync::Arc;
 const NO_TIME: i64 = -1;
 /// The first version of the delegation token APIs whose responses include the token's requester.
 const REQUESTER_VERSION: i16 = 3;
-/// The only principal type that tokens support.
+/// The only principal type that delegation tokens support.
 const USER: &str = "User";
 
 /// Whether this is a delegation token request from a client that may not make one, because it is
@@ -44,7 +44,8 @@ pub(crate) fn is_refused(context: &RequestContext) -> bool {
     is_about_tokens && context.proof != AuthMethod::Own
 }
 
-/// The requester's principal type and name, or empty strings before `REQUESTER_VERSION`.
+/// Returns the principal type and name of a delegation token's requester, for a response of
+/// `version`. Both are empty in versions before `REQUESTER_VERSION`.
 fn requester_in(version: i16, (kind, name): (&str, &str)) -> (Str, Str) {
     if version < REQUESTER_VERSION {
         return Default::default();

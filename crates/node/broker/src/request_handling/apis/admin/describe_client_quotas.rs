@@ -14,7 +14,8 @@ use std::sync::Arc;
 const KINDS: [&str; 3] = ["user", "client-id", IP];
 const IP: &str = "ip";
 
-/// The filter for one component of a quota entity.
+/// A DescribeClientQuotas filter on one component of a quota entity, such as its user or its client
+/// id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum ComponentFilter {
     Exactly(String),

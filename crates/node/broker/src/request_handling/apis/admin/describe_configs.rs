@@ -17,7 +17,7 @@ use keld_wire::messages::describe_configs_response::{
 use keld_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use std::sync::Arc;
 
-/// The error code and message for one resource.
+/// The error code and message for one config resource of a DescribeConfigs request.
 type ResourceError = (ErrorCode, String);
 
 pub(crate) fn handle(
@@ -151,7 +151,8 @@ fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec
     Some(entries(name, LinkResponse::Status(api.links.report(&link)?).lines().into_iter()))
 }
 
-/// The config key, if the request asks for exactly one key of this broker.
+/// Returns the requested config key if a DescribeConfigs request asks for exactly one key of this
+/// broker, and `None` for any other request.
 fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&'a str> {
     let [resource] = &request.resources[..] else { return None };
     let [name] = resource.configuration_keys.as_deref()? else { return None };

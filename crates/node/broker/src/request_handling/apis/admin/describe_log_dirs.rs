@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The requested partitions, or `None` for all.
+/// The topic names and partition indexes that a DescribeLogDirs request asks for, or `None` for all
+/// partitions.
 type PartitionFilter = Option<BTreeSet<(String, i32)>>;
 
 /// A partition's log, or its future replica in another directory.

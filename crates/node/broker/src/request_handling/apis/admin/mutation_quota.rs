@@ -6,7 +6,8 @@ use crate::network::quotas::ClientIdentity;
 use crate::request_handling::authorization::repeated;
 use std::time::Duration;
 
-/// The items of a request that were rejected by the mutation quota.
+/// The items of an admin request, such as topics to create, that the controller mutation quota
+/// rejected.
 #[derive(Debug)]
 pub(super) struct ThrottledItems<T> {
     pub(super) items: Vec<T>,

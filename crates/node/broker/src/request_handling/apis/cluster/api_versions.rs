@@ -18,7 +18,8 @@ use std::sync::Arc;
 /// The first ApiVersions version in which a client can name the cluster and node that it expects
 /// (KIP-1242). On a mismatch the client bootstraps again.
 const CLUSTER_VERSION: i16 = 5;
-/// The node id sent by a client that expects no particular node.
+/// The node id in an ApiVersions request from a client that does not expect to reach any particular
+/// node.
 const NO_NODE: i32 = -1;
 
 /// Handles an ApiVersions request of any version. An unknown version gets a version 0 response
@@ -110,7 +111,8 @@ pub(crate) fn handle(
     response.into()
 }
 
-/// The features that this release supports, and those that the cluster has finalized.
+/// Adds to an ApiVersions response the features that this release supports and those that the
+/// cluster has finalized.
 fn describe_features(image: &ClusterImage, response: &mut ApiVersionsResponse, version: i16) {
     let names = std::iter::once(MetadataVersion::FEATURE_NAME)
         .chain(Feature::production().iter().map(|feature| feature.name));

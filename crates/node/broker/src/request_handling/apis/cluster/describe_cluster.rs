@@ -47,7 +47,8 @@ pub(crate) fn handle(
     response.into()
 }
 
-/// The error response if the endpoint type is unknown or not served by this listener.
+/// Builds the DescribeCluster error response if the requested endpoint type (brokers or
+/// controllers) is unknown or not served by this listener.
 fn wrong_endpoint(
     request: &DescribeClusterRequest,
     served: i8,

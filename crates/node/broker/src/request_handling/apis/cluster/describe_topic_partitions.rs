@@ -77,7 +77,7 @@ fn respond(
     response
 }
 
-/// The response to a request that is invalid as a whole.
+/// Builds the error response to a DescribeTopicPartitions request that is invalid as a whole.
 fn refused(
     request: &DescribeTopicPartitionsRequest,
     error_code: ErrorCode,
@@ -105,7 +105,8 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
     }
 }
 
-/// One page of a topic's partitions, and the index of the first partition omitted.
+/// Describes as many of a topic's partitions as fit in this DescribeTopicPartitions response. Also
+/// returns the index of the first partition that did not fit.
 fn describe(
     view: ClusterView<'_>,
     topic: &TopicImage,

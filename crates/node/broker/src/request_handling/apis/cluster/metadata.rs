@@ -87,7 +87,7 @@ fn encoded_answer(
     })
 }
 
-/// Builds the response without its topics.
+/// Builds a Metadata response with everything except its list of topics.
 fn without_topics(
     api: &ClusterApi,
     view: ClusterView<'_>,
@@ -109,7 +109,7 @@ fn without_topics(
     response
 }
 
-/// The requested topics, resolved against the metadata.
+/// The topics that a Metadata request asks for, looked up in the cluster metadata.
 struct RequestedTopics {
     known: Vec<Arc<TopicImage>>,
     unknown_ids: Vec<TopicId>,
@@ -169,7 +169,7 @@ impl RequestedTopics {
     }
 }
 
-/// The response to a request that is invalid as a whole.
+/// Builds the error response to a Metadata request that is invalid as a whole.
 fn refused(request: &MetadataRequest, error_code: ErrorCode) -> MetadataResponse {
     let topics = request.topics.iter().flatten().map(|topic| MetadataResponseTopic {
         error_code,

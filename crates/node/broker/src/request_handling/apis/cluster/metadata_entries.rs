@@ -14,7 +14,8 @@ pub(super) const NO_CONTROLLER: i32 = -1;
 /// client's listener. Earlier versions report `LEADER_NOT_AVAILABLE`.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 
-/// The unfenced brokers, plus the recently fenced ones in `fenced_ids`.
+/// Lists the brokers for a Metadata response: the unfenced ones, plus the recently fenced ones in
+/// `fenced_ids`.
 pub(super) fn brokers(
     view: ClusterView<'_>,
     fenced_ids: &BTreeSet<BrokerId>,

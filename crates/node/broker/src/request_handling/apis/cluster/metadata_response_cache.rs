@@ -46,7 +46,7 @@ struct CacheEntry {
     frames: [OnceLock<ResponseTemplate>; 2],
 }
 
-/// A Metadata request that the cache may be able to serve.
+/// A Metadata request that can possibly be answered from the cache of encoded topics.
 #[derive(Debug)]
 pub(super) struct CacheQuery<'a> {
     pub(super) image: &'a Arc<ClusterImage>,
@@ -56,14 +56,14 @@ pub(super) struct CacheQuery<'a> {
     pub(super) version: i16,
 }
 
-/// An encoded response without its topics.
+/// An encoded Metadata response without its topics, into which cached topic entries are inserted.
 #[derive(Debug)]
 struct ResponseTemplate {
     /// The encoded bytes of a Metadata response before its controller id. The topics follow that
     /// id.
     before: Bytes,
     after: Bytes,
-    /// The live brokers, one of which is reported as the controller.
+    /// The ids of the live brokers. Each Metadata response reports one of them as the controller.
     alive: Vec<i32>,
 }
 
@@ -129,7 +129,8 @@ impl EncodedTopics {
 }
 
 impl CacheEntry {
-    /// The encoded topics, in order of first occurrence in the request.
+    /// Returns the encoded Metadata response entry of each topic in `asked`, in order of first
+    /// occurrence in the request.
     fn encoded(&self, asked: &[MetadataRequestTopic]) -> Option<Vec<Bytes>> {
         let mut found = Vec::with_capacity(asked.len());
         let mut seen = Vec::new();
@@ -181,7 +182,8 @@ fn take(known: &Encoded, seen: &mut Vec<bool>, found: &mut Vec<Bytes>) {
 }
 
 impl ResponseTemplate {
-    /// Encodes a response without topics and splits it where they belong.
+    /// Builds a template from a Metadata `response` that has no topics: encodes it and splits the
+    /// bytes at the point where topics are inserted.
     fn of(response: &MetadataResponse, alive: Vec<i32>, version: i16) -> Result<Self, EncodeError> {
         let flexible = version >= FLEXIBLE_SINCE;
         let mut out = Encoder::with_capacity(256);

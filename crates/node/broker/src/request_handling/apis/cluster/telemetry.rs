@@ -12,7 +12,7 @@ use keld_types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-/// Maximum number of tracked client instances, as in Kafka.
+/// The maximum number of client instances whose telemetry state (KIP-714) is tracked, as in Kafka.
 const INSTANCES_MAX: usize = 16_384;
 /// The minimum time in milliseconds for which the telemetry state of an idle client instance is
 /// kept, as in Kafka.
@@ -26,7 +26,7 @@ const EXPANSION_MAX: u64 = 16;
 /// The default interval at which clients push their metrics, in milliseconds.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 
-/// Ids of the accepted compression codecs, in order of preference.
+/// The ids of the compression codecs that PushTelemetry requests may use, in order of preference.
 pub(crate) const ACCEPTED_COMPRESSION: [i8; 4] = [4, 3, 1, 2];
 
 /// The metrics that a client should push, and the push interval.
@@ -47,7 +47,7 @@ pub(crate) struct Client<'a> {
     pub(crate) peer: std::net::SocketAddr,
 }
 
-/// A rejected request: the error code and Kafka's message.
+/// The error code and Kafka's error message for a rejected client telemetry request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct TelemetryError {
@@ -55,9 +55,9 @@ pub(crate) struct TelemetryError {
     pub(crate) message: String,
 }
 
-/// The software name of the Java client. It checks only once whether the broker offers telemetry
-/// (KIP-714), so it is always offered telemetry, in order that subscriptions created later reach
-/// it.
+/// The software name that the Java client reports. That client checks only once whether the broker
+/// offers telemetry (KIP-714). It is therefore always offered telemetry, so that subscriptions
+/// created later reach it.
 const JAVA_CLIENT: &str = "apache-kafka-java";
 
 /// Whether ApiVersions advertises the telemetry APIs to a client. When they are advertised,
@@ -129,7 +129,7 @@ impl Telemetry {
         Ok(subscription)
     }
 
-    /// Serves PushTelemetry: validates and stores the push.
+    /// Handles a PushTelemetry request: validates and stores the metrics that the client pushed.
     pub(crate) fn push(
         &self,
         image: &ClusterImage,
@@ -307,7 +307,7 @@ fn too_early(id: Uuid) -> TelemetryError {
     )
 }
 
-/// The subscriptions that match the client.
+/// Returns the client metrics subscriptions (KIP-714) that match a client.
 fn subscriptions<'a>(
     image: &'a ClusterImage,
     client: Client<'a>,
@@ -323,7 +323,7 @@ fn subscriptions<'a>(
         })
 }
 
-/// Merges all subscriptions that match the client.
+/// Merges all client metrics subscriptions (KIP-714) that match `client` into one.
 fn subscription(image: &ClusterImage, client: Client<'_>) -> Subscription {
     let mut metrics = BTreeSet::new();
     let mut interval_ms = INTERVAL_MS_DEFAULT;

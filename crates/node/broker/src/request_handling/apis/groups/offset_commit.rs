@@ -48,8 +48,8 @@ pub(crate) fn handle(
     }
 }
 
-/// Fills in a request topic's name and id, and keeps only its partitions that exist. The others get
-/// an error in `refused`.
+/// Resolves the name and id of a topic in an OffsetCommit request, and keeps only its partitions
+/// that exist. The other partitions get an error in `refused`.
 fn resolve(
     image: &ClusterImage,
     mut topic: OffsetCommitRequestTopic,
@@ -82,7 +82,7 @@ fn resolve(
     Some(topic).filter(|topic| !topic.partitions.is_empty())
 }
 
-/// Builds the response with one entry per topic, in order of first occurrence.
+/// Builds an OffsetCommit response with one entry per topic, in order of first occurrence.
 struct ResponseBuilder {
     by_id: bool,
     topics: Vec<OffsetCommitResponseTopic>,

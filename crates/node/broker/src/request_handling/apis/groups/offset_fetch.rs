@@ -29,7 +29,8 @@ const TOPIC_ID_VERSION: i16 = 10;
 struct GroupFetch {
     asked: ShardReply,
     request: OffsetFetchRequestGroup,
-    /// Topics rejected before calling the coordinator.
+    /// The OffsetFetch response entries for the topics that were rejected before the group
+    /// coordinator was called.
     refused: Vec<OffsetFetchResponseTopics>,
 }
 

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// The error code of each partition.
+/// The error code for each partition whose share group state was to be initialized or deleted.
 pub(super) type Results = BTreeMap<TopicIdPartition, ErrorCode>;
 
 /// Runs a share group request on the group's coordinator shard. Returns the shard's pending reply
@@ -67,7 +67,8 @@ pub(super) async fn run_detached<T: Send + 'static>(
     receiver.await.map_err(|_| ErrorCode::NOT_COORDINATOR)
 }
 
-/// Initializes share state for the partitions and records the results in the group.
+/// Initializes a share group's state for some partitions in the share coordinator, then records the
+/// results in the group coordinator.
 pub(super) async fn begin(
     api: &Arc<GroupsApi>,
     request: InitializeShareGroupStateRequest,
@@ -92,7 +93,8 @@ pub(super) async fn begin(
     results
 }
 
-/// Deletes the share state of the partitions and records the fully deleted topics in the group.
+/// Deletes a share group's state for some partitions from the share coordinator. Then tells the
+/// group coordinator which topics had all their state deleted.
 pub(super) async fn delete(api: &Arc<GroupsApi>, request: DeleteShareGroupStateRequest) -> Results {
     let group = request.group_id.clone();
     let response: DeleteShareGroupStateResponse = api.persister.delete(request).await;

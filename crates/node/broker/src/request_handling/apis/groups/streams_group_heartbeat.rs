@@ -102,7 +102,8 @@ fn mirror_option(topology: &Topology) -> Option<String> {
     })
 }
 
-/// Validates the topic names of a topology. Returns Kafka's error message.
+/// Validates the topic names in a Kafka Streams topology. Returns Kafka's error message if one is
+/// invalid.
 fn misnamed(topology: &Topology) -> Option<String> {
     let names = topology.subtopologies.iter().flat_map(|subtopology| {
         let internal =

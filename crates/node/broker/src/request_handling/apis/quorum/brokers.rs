@@ -12,7 +12,8 @@ use keld_wire::metadata_records::RegisterControllerRecord;
 use keld_wire::metadata_records::register_controller_record as record;
 use std::sync::Arc;
 
-/// The error code for an unexpected controller reply.
+/// Returns the error code for a controller reply that is not the expected response: the
+/// controller's own error if it refused the command, or else `UNKNOWN_SERVER_ERROR`.
 fn code_of(reply: &ControllerReply) -> ErrorCode {
     match reply {
         ControllerReply::Refused(error) => error.code,

@@ -12,7 +12,7 @@ use keld_wire::messages as wire;
 use keld_wire::quorum_records::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 use std::sync::Arc;
 
-/// Kafka's error if the cluster id does not match.
+/// Returns Kafka's error if the `cluster_id` in a request differs from this cluster's id.
 fn foreign(api: &QuorumApi, cluster_id: Option<&Str>) -> Option<ApiError> {
     let given = cluster_id.filter(|id| id.as_str() != api.node_context.cluster_id.as_str())?;
     let own = &api.node_context.cluster_id;

@@ -33,16 +33,18 @@ use keld_wire::{Records, RecordsPart, Str};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The replica id of a consumer.
+/// The special replica id that marks a Fetch request as coming from a consumer rather than a
+/// follower.
 const CONSUMER: i32 = -1;
-/// How many times a fetch that misses the page cache has the data loaded on another thread and
-/// retries, before it reads with a blocking call.
+/// The maximum number of non-blocking retries for a fetch that misses the page cache. Before each
+/// retry, another thread loads the missing data. After the last one, the fetch reads with a
+/// blocking call.
 const WARM_TRIES_MAX: usize = 64;
 /// The first Fetch version that lets consumers fetch from followers (KIP-392).
 const FOLLOWERS_SERVE_SINCE: i16 = 11;
 
-/// How many times per `replica.lag.time.max.ms` the leader reads the idle partitions of a
-/// follower's fetch session, which other fetches skip.
+/// How many times per `replica.lag.time.max.ms` the leader reads each idle partition of a
+/// follower's fetch session. In between, the session's fetches skip idle partitions.
 const SWEEPS: u32 = 10;
 
 /// A Fetch request in progress, after its fetch session has been looked up.
@@ -54,7 +56,7 @@ struct Fetch {
     served_by: ServedBy,
     /// The consumer's rack, if it should be redirected to a replica in that rack.
     rack: Option<Str>,
-    /// Set if a follower is fetching.
+    /// The details of the follower that sent this fetch. `None` if a consumer sent it.
     follower: Option<FollowerFetch>,
     /// Notified when one of the fetch session's idle partitions, which fetches skip, changes.
     /// `None` if the session does not track idle partitions.
@@ -144,7 +146,8 @@ pub(crate) fn handle(
     Reply::Eventually(Box::pin(async move { Reply::FileBackedResponse(fetch.wait(round).await) }))
 }
 
-/// The response to an invalid request. Before version 13 each partition carries the error.
+/// Builds the error response to an invalid Fetch request. Before version 13, each partition carries
+/// the error.
 fn failed(request: &FetchRequest, version: i16, error_code: ErrorCode) -> FetchResponse {
     let told = request.topics.iter().filter(|_| version < 13);
     let topics = told.map(|topic| FetchableTopicResponse {
@@ -171,7 +174,8 @@ fn failed(request: &FetchRequest, version: i16, error_code: ErrorCode) -> FetchR
     }
 }
 
-/// Parses the requested and forgotten partitions, resolving topic names where possible.
+/// Parses the partitions that a Fetch request reads and those that it removes from its fetch
+/// session. Resolves topic names where possible.
 fn parse(
     api: &RecordsApi,
     version: i16,
@@ -259,8 +263,8 @@ impl Fetch {
         round.results.extend(missing);
     }
 
-    /// Reads the partition at index `place` of the fetch's results, within the bytes that the other
-    /// partitions leave of the request's limit.
+    /// Reads one partition of a fetch and stores its result at index `place` of `round`. The read
+    /// is limited to the bytes of the request's size limit that the other partitions have not used.
     fn read_place(&self, round: &mut Round, place: usize, waiting: Waiting) {
         let room = round.room(place, self.bytes_max);
         let Some(outcome) = round.results.get(place) else { return };
@@ -272,7 +276,8 @@ impl Fetch {
         round.put(place, found);
     }
 
-    /// Loads the ranges that missed the page cache on another thread, then retries the reads.
+    /// Loads the file ranges that a fetch missed in the page cache, on another thread, and then
+    /// reads the affected partitions again.
     async fn warm_up(&self, round: &mut Round) {
         let mut tries = 0;
         while !round.cold.is_empty() {
@@ -289,7 +294,8 @@ impl Fetch {
         }
     }
 
-    /// Rereads only the partitions that changed.
+    /// Reads again those partitions of a waiting fetch that have changed, and keeps the earlier
+    /// results in `round` for the rest.
     fn read_changed(&self, round: Round, changes: Changes) -> Round {
         if changes.all {
             let fetch_params = round.results.into_iter().map(|outcome| outcome.params).collect();
@@ -415,7 +421,8 @@ impl Fetch {
             || (round.throttled_bytes > 0 && !round.held_back().is_empty())
     }
 
-    /// Waits until there is enough data or the deadline passes.
+    /// Waits until the fetch has enough data or its maximum wait time has passed, then builds the
+    /// Fetch response.
     async fn wait(mut self, round: Round) -> FileBackedResponse {
         let clock = Arc::clone(&self.api.node_context.env.clock);
         let mut timer = clock.sleep_until(self.deadline);
@@ -501,7 +508,8 @@ impl Fetch {
         }
     }
 
-    /// Registers the waiter with all partitions. Returns `false` if one has already changed.
+    /// Registers `waiter` to be woken when any partition of the fetch changes. Returns `false` if a
+    /// partition has already changed since it was read.
     fn watch(&self, round: &Round, waiter: &Arc<Waiter>) -> bool {
         (0..).zip(&round.results).all(|(place, outcome)| {
             match (&outcome.partition, &outcome.read) {

@@ -26,7 +26,8 @@ const EVICTION_MS: i64 = 120_000;
 /// The fetch parameters of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct FetchParams {
-    /// The topic's name; `None` while its id is not known here.
+    /// The name of the fetched topic. `None` if the request gave a topic id that this broker does
+    /// not know yet.
     pub(crate) topic: Option<TopicName>,
     /// The topic's id. Zero in Fetch versions before 13, which identify topics by name.
     pub(crate) topic_id: TopicId,
@@ -38,7 +39,7 @@ pub(crate) struct FetchParams {
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
 }
 
-/// A partition to remove from the session.
+/// A partition that a Fetch request removes from its fetch session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Forgotten {
     pub(crate) topic: Option<TopicName>,
@@ -46,14 +47,15 @@ pub(crate) struct Forgotten {
     pub(crate) partition: PartitionIndex,
 }
 
-/// Identifies a partition in a session, by topic id or, without ids, by name.
+/// Identifies a partition in a fetch session: by topic id or, in Fetch versions without topic ids,
+/// by topic name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Key {
     Id(TopicId, PartitionIndex),
     Name(Option<TopicName>, PartitionIndex),
 }
 
-/// The session fields of a request.
+/// The fields of a Fetch request that concern its fetch session (KIP-227).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionRequest {
     pub(crate) session_id: i32,
@@ -64,23 +66,27 @@ pub(crate) struct SessionRequest {
     pub(crate) now_ms: i64,
 }
 
-/// The session mode of an accepted request.
+/// How a Fetch request uses a fetch session (KIP-227): not at all, as a full fetch or as an
+/// incremental fetch.
 #[derive(Debug)]
 pub(crate) enum FetchContext {
-    /// No session is kept.
+    /// A Fetch request that uses no fetch session. Holds the partitions to read.
     Sessionless(Vec<FetchParams>),
-    /// A full fetch. The response opens a session if the cache has space.
+    /// A full fetch, which lists all its partitions. Its response opens a new fetch session if the
+    /// session cache has space.
     Full { request: SessionRequest, fetch_params: Vec<FetchParams> },
     /// An incremental fetch of the session's partitions.
     Incremental { request: SessionRequest, session: Arc<Mutex<Session>> },
 }
 
-/// The session fields of a response.
+/// The parts of a Fetch response that the fetch session determines, such as the session id and the
+/// partitions to include.
 #[derive(Debug)]
 pub(crate) struct SessionResponse {
     pub(crate) error_code: ErrorCode,
     pub(crate) session_id: i32,
-    /// The partitions to include, in order.
+    /// The partitions to include in the Fetch response, in order, each with its fetch parameters
+    /// and its data.
     pub(crate) partitions: Vec<(FetchParams, PartitionData)>,
 }
 
@@ -119,7 +125,8 @@ pub(crate) struct Session {
     partitions: BTreeMap<u64, Cached>,
     places: HashMap<Key, u64>,
     next_place: u64,
-    /// Idle partition tracking. `None` if every fetch reads all partitions.
+    /// Tracks which partitions of the fetch session are idle, so that fetches can skip them. `None`
+    /// if every fetch reads all partitions.
     rest: Option<IdlePartitions>,
 }
 
@@ -157,7 +164,7 @@ fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
 }
 
 impl FetchSessions {
-    /// Creates a cache for `slots` sessions.
+    /// Creates a fetch session cache that holds at most `slots` sessions.
     pub(crate) fn new(slots: usize) -> Self {
         Self { cache: Mutex::new(Cache::default()), slots }
     }
@@ -214,8 +221,8 @@ impl FetchSessions {
         Ok(FetchContext::Incremental { request, session })
     }
 
-    /// Selects the partitions to include in the response and updates the session. `draw` supplies
-    /// random numbers for a new session id.
+    /// Selects the partitions to include in a Fetch response and updates the fetch session. The
+    /// callback `draw` supplies random numbers for a new session id.
     pub(crate) fn finish(
         &self,
         context: FetchContext,
@@ -297,7 +304,7 @@ impl FetchSessions {
         id
     }
 
-    /// Sessions now open, and sessions ever evicted.
+    /// Returns the number of open fetch sessions and the total number that have been evicted.
     #[cfg(test)]
     fn counts(&self) -> (usize, u64) {
         let cache = self.cache();
@@ -330,9 +337,9 @@ impl FetchContext {
         Some(lock(session)).filter(|session| session.epoch == next_epoch(request.epoch))
     }
 
-    /// Prepares a large follower fetch session to skip its idle partitions. Marks for reading those
-    /// that changed, and those whose turn has come so that each is read once per `period`. Returns
-    /// the notifier that signals changes to the remaining idle partitions.
+    /// Prepares a follower's large fetch session for a fetch that skips idle partitions. An idle
+    /// partition is read again if it has changed, and in any case once per `period`. Returns the
+    /// notifier that signals changes to the partitions that remain idle.
     pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<SessionNotifier>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
@@ -452,7 +459,9 @@ impl Session {
         }
     }
 
-    /// Whether the response must include the partition. Records the offsets that were sent.
+    /// Whether an incremental Fetch response must include this partition, because it has records,
+    /// an error or other news for the client. Also stores the offsets in `data` as the last ones
+    /// sent.
     fn must_answer(&mut self, params: &FetchParams, data: &PartitionData) -> bool {
         let key = params.key();
         let Some(&place) = self.places.get(&key) else { return false };
@@ -493,7 +502,8 @@ impl Cache {
         }
     }
 
-    /// Evicts a lower-priority session for a new one with `size` partitions, if possible.
+    /// Tries to evict a lower-priority fetch session to make room for a new one with `size`
+    /// partitions. Returns whether one was evicted.
     fn evict(&mut self, is_follower: bool, size: usize, now_ms: i64) -> bool {
         let stale = self.last_used.first().filter(|(used_ms, _)| now_ms - used_ms > EVICTION_MS);
         let victim = stale.map(|(_, id)| *id).or_else(|| {

@@ -19,10 +19,12 @@ use std::time::Duration;
 /// The maximum bytes of the log that one fetch with a server-side filter scans.
 const SCAN_BYTES: i32 = 32 << 20;
 
-/// Bytes per read, small enough to stay in the CPU cache during the scan.
+/// The number of bytes per read when a filtered fetch scans the log. It is small enough for the
+/// data to stay in the CPU cache during the scan.
 const READ_BYTES: usize = 256 * 1024;
 
-/// Maximum file ranges per response.
+/// The maximum number of separate log file ranges in the response to a fetch with a server-side
+/// filter.
 const RANGES_MAX: usize = 1024;
 
 /// The longest time that a filtered fetch scans the log. It then returns its results so far, so
@@ -159,7 +161,8 @@ struct Window<'a> {
 }
 
 impl Window<'_> {
-    /// Returns `length` bytes at `at`, if they are within the range and readable.
+    /// Returns `length` bytes from position `at` of the scanned file range. `None` if they are
+    /// outside the range or cannot be read.
     fn get(&mut self, at: usize, length: usize) -> Option<&[u8]> {
         if at + length > self.start + self.filled {
             // Even an idle-priority thread keeps its CPU until the next scheduler tick, which is

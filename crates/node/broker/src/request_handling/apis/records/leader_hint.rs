@@ -9,7 +9,8 @@ use keld_wire::messages::{
 };
 use std::collections::BTreeMap;
 
-/// The current leader of a partition.
+/// The current leader of a partition, as reported in an error response so that the client can
+/// switch to it (KIP-951).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LeaderHint {
     pub(crate) leader: BrokerId,
@@ -26,12 +27,14 @@ pub(crate) struct LeaderEndpoint {
     rack: Option<String>,
 }
 
-/// The distinct leader endpoints of one response.
+/// The endpoints of the partition leaders that one response redirects the client to (KIP-951), with
+/// each broker listed once.
 #[derive(Default)]
 pub(crate) struct LeaderEndpoints(BTreeMap<BrokerId, LeaderEndpoint>);
 
 impl LeaderEndpoints {
-    /// Records the hint's endpoint and returns the leader field for the partition's response.
+    /// Adds the endpoint of the leader in `hint` to those listed in the response (KIP-951). Returns
+    /// the value for the partition's `current_leader` field.
     pub(crate) fn add_hint<L: for<'a> From<&'a LeaderHint>>(&mut self, hint: LeaderHint) -> L {
         let leader = L::from(&hint);
         if let Some(endpoint) = hint.endpoint {
@@ -40,7 +43,7 @@ impl LeaderEndpoints {
         leader
     }
 
-    /// The endpoints, sorted by node id.
+    /// Returns the collected endpoints of partition leaders for a response, sorted by node id.
     pub(crate) fn named<E: From<LeaderEndpoint>>(self) -> Vec<E> {
         self.0.into_values().map(E::from).collect()
     }

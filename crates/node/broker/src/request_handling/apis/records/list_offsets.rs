@@ -20,19 +20,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The replica id of a consumer.
+/// The special replica id that marks a ListOffsets request as coming from a consumer.
 const CONSUMER: i32 = -1;
 /// The special replica id of debugging tools in ListOffsets. Followers answer such requests too,
 /// not only the leader.
 const DEBUGGING: i32 = -2;
-/// How many times an offset lookup that misses the page cache has the data loaded on another thread
-/// and retries, before it reads with a blocking call.
+/// The maximum number of non-blocking retries for an offset lookup that misses the page cache.
+/// Before each retry, another thread loads the missing data. After the last one, the lookup reads
+/// with a blocking call.
 const WARM_TRIES_MAX: usize = 64;
 
-/// The meaning of a requested timestamp.
+/// The kind of offset that the timestamp field of a ListOffsets request asks for.
 enum OffsetSpec {
     Log(OffsetQuery),
-    /// A tiered storage offset. Keld has no tiered topics.
+    /// The ListOffsets request asks for an offset related to tiered storage. Keld has no tiered
+    /// topics.
     Tiered,
 }
 
@@ -41,7 +43,8 @@ enum OffsetSpec {
 /// request timeout.
 const HIGH_WATERMARK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a lookup waits for a disk sync. A stalled disk must not make lookups time out.
+/// The longest time that a ListOffsets request waits for a pending disk sync. It is limited so that
+/// a stalled disk does not make the request time out.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) fn handle(
@@ -91,7 +94,8 @@ fn pending_syncs(api: &RecordsApi, request: &ListOffsetsRequest) -> Vec<Committe
     partitions.filter_map(|partition| partition.pending_sync()).collect()
 }
 
-/// Responds once every partition has a result or `HIGH_WATERMARK_TIMEOUT` has passed.
+/// Delays a ListOffsets response until each new leader knows its high watermark, so that every
+/// partition has a result, or until `HIGH_WATERMARK_TIMEOUT` has passed.
 async fn wait_for_high_watermarks(
     api: &RecordsApi,
     version: i16,
@@ -118,7 +122,8 @@ async fn wait_for_high_watermarks(
     }
 }
 
-/// Loads the ranges that missed the page cache on another thread, then retries the lookup.
+/// Loads the file ranges that a ListOffsets lookup missed in the page cache, on another thread, and
+/// then retries the lookup.
 async fn warmed(
     api: &RecordsApi,
     version: i16,
@@ -276,7 +281,8 @@ fn response_of(
     }
 }
 
-/// Decodes a timestamp. Returns `None` for a special value that `version` does not support.
+/// Decodes the timestamp field of a ListOffsets request into the kind of offset it asks for.
+/// Returns `None` for a special value that the request's `version` does not support.
 fn query_of(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     let (asked, since) = match timestamp {
         0.. => (OffsetSpec::Log(OffsetQuery::Timestamp(timestamp)), 0),

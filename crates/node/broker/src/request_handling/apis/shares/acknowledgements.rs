@@ -8,12 +8,13 @@ use keld_types::{ErrorCode, GroupId, MemberId, Offset, TopicIdPartition};
 /// An acknowledgement batch: first offset, last offset and acknowledge types.
 pub(super) type AckBatch<'a> = (i64, i64, &'a [i8]);
 
-/// Whether a request may renew acquisition locks.
+/// Whether a ShareFetch or ShareAcknowledge request declares that it renews acquisition locks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Renewal {
-    /// The request does not set `is_renew_ack`, or its version lacks the field.
+    /// The request may not renew acquisition locks, because it does not set `is_renew_ack` or its
+    /// version lacks that field.
     Unannounced,
-    /// The request sets `is_renew_ack`.
+    /// The request sets `is_renew_ack`, which declares that it renews acquisition locks.
     Announced,
 }
 

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The acquire mode that never exceeds `max_records`.
+/// The ShareFetch acquire mode in which the broker never returns more than `max_records` records.
 const STRICT: i8 = 1;
 
 pub(crate) fn handle(

@@ -111,7 +111,8 @@ fn partitions_of(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicP
     partitions.map(move |index| TopicPartition::new(name.clone(), PartitionIndex::new(*index)))
 }
 
-/// The result of one transaction, with an error code per partition.
+/// Builds one transaction's entry in an AddPartitionsToTxn response, with an error code per
+/// partition.
 fn result(
     transactional_id: &keld_wire::Str,
     topics: &[AddPartitionsToTxnTopic],

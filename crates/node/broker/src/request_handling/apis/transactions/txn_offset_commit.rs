@@ -118,15 +118,16 @@ fn code_for_version(code: ErrorCode, version: i16) -> ErrorCode {
     }
 }
 
-/// Builds the response, starting with the partitions rejected before calling the coordinator.
+/// Builds a TxnOffsetCommit response. It starts with the partitions that were rejected before the
+/// group coordinator was called.
 struct ResponseBuilder {
     by_id: bool,
     topics: Vec<TxnOffsetCommitResponseTopic>,
 }
 
 impl ResponseBuilder {
-    /// Fills in a request topic's name and id, and keeps only its partitions that exist. The others
-    /// get an error in the response.
+    /// Resolves the name and id of a topic in a TxnOffsetCommit request, and keeps only its
+    /// partitions that exist. The other partitions get an error in the response.
     fn resolve(
         &mut self,
         image: &ClusterImage,

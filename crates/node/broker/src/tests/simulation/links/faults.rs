@@ -16,7 +16,8 @@ pub(super) struct Faults {
     /// The mean time between faults, in milliseconds.
     interval_ms: u64,
     next: Monotonic,
-    /// Pairs of hosts that cannot reach each other, until a time.
+    /// The injected network partitions: the pairs of hosts that cannot reach each other, and the
+    /// time at which each partition ends.
     cuts: Vec<(Vec<(String, String)>, Monotonic)>,
     pub(super) count: u64,
 }

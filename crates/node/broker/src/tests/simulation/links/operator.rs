@@ -26,7 +26,8 @@ use tokio_util::sync::CancellationToken;
 /// The consumer group that moves to the mirror cluster before the producers do, and commits an
 /// offset there once.
 const MOVED_GROUP: &str = "shipping";
-/// The initial partition count. Each migration may add one.
+/// The initial partition count of the mirrored test topic. Each simulated migration between the
+/// clusters may add a partition.
 const PARTITIONS: usize = 2;
 /// How long one step of the simulated migration may take. Injected faults end well before that.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);

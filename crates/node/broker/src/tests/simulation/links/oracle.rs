@@ -14,12 +14,12 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The mirrored topic.
+/// The name of the topic that the cluster link simulation mirrors.
 pub(super) const TOPIC: &str = "orders";
-/// The name of the link in both directions.
+/// The name of the simulated cluster link, which is the same whichever cluster is the source.
 pub(super) const LINK: &str = "other";
 
-/// One of the two clusters.
+/// Identifies one of the two clusters in the cluster link simulation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Side {
     West,
@@ -60,8 +60,8 @@ pub(super) struct Acknowledged {
     pub(super) at: Monotonic,
 }
 
-/// The record of what the simulated clients had acknowledged, shared by the migration script, the
-/// workload and the fault injector.
+/// Tracks which records and offset commits the clusters acknowledged to the simulated clients. The
+/// migration script, the workload and the fault injector share it.
 pub(super) struct Oracle {
     env: Env,
     state: Mutex<State>,
@@ -69,7 +69,8 @@ pub(super) struct Oracle {
 
 #[derive(Default)]
 pub(super) struct State {
-    /// The records that the current source must keep, in the order of acknowledgement.
+    /// The acknowledged records that the current source cluster must not lose, in the order of
+    /// acknowledgement.
     pub(super) acknowledged: Vec<Acknowledged>,
     /// The last acknowledged offset commit of the consumer group that commits in whichever cluster
     /// the producer writes to.
@@ -81,7 +82,8 @@ pub(super) struct State {
     /// The id of a leader in the source cluster that the test script wants replaced without that
     /// leader noticing.
     pub(super) leader_to_replace: Option<i32>,
-    /// How many of `acknowledged` were found on the mirror.
+    /// The number of acknowledged records that have already been verified to be on the mirror
+    /// cluster.
     pub(super) checked: usize,
     journal: String,
 }
@@ -99,7 +101,7 @@ impl Oracle {
         self.env.clock.monotonic()
     }
 
-    /// Adds a line to the journal that a failure prints.
+    /// Adds `event` to the simulation's event journal, which is printed if the run fails.
     pub(super) fn note(&self, event: &str) {
         writeln!(self.state().journal, "{:9.3} {event}", self.now().as_secs_f64()).unwrap();
     }

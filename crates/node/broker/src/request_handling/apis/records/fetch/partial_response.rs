@@ -10,10 +10,12 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) results: Vec<PartitionResult>,
-    /// Indexes of the results whose lookup missed the page cache, with the missing range.
+    /// The partitions whose read missed the page cache: each one's index in the fetch's results,
+    /// and the file range that must be loaded.
     pub(super) cold: Vec<(usize, CacheMiss)>,
     pub(super) bytes: usize,
-    /// The part of `bytes` that counts against the replication throttle.
+    /// The number of bytes read by this fetch that count against the replication throttle. They are
+    /// included in `bytes`.
     pub(super) throttled_bytes: usize,
     /// The bytes that the replication throttle allowed when this read of the partitions began.
     /// `None` unless a follower is fetching.
@@ -23,19 +25,19 @@ pub(super) struct Round {
     pub(super) must_answer: bool,
 }
 
-/// The read result of one partition.
+/// The result of reading one partition for a Fetch request.
 pub(super) struct PartitionResult {
     pub(super) params: FetchParams,
     pub(super) partition: Option<Arc<Partition>>,
     pub(super) read: Result<Read, ErrorCode>,
-    /// The preferred read replica.
+    /// The preferred read replica (KIP-392) to which the consumer is redirected, if any.
     pub(super) preferred: Option<BrokerId>,
 }
 
 /// A read result and the preferred read replica, if any.
 pub(super) type ReadResult = (Result<Read, ErrorCode>, Option<BrokerId>);
 
-/// The limits for reading one partition.
+/// The byte limits that apply when a Fetch request reads one of its partitions.
 #[derive(Clone, Copy)]
 pub(super) struct ReadLimits {
     /// The bytes of the fetch's size limit that the other partitions have not used.
@@ -47,7 +49,8 @@ pub(super) struct ReadLimits {
 }
 
 impl Round {
-    /// The limits for reading the partition at index `place`.
+    /// Computes the byte limits for reading the partition at index `place` of a fetch whose total
+    /// size limit is `bytes_max`.
     pub(super) fn room(&self, place: usize, bytes_max: usize) -> ReadLimits {
         let own = self.results.get(place);
         let others = self.bytes.saturating_sub(own.map_or(0, PartitionResult::bytes));
@@ -61,7 +64,7 @@ impl Round {
         }
     }
 
-    /// Stores or replaces the result at index `place`.
+    /// Stores or replaces the read result of the partition at index `place` of a fetch.
     pub(super) fn put(&mut self, place: usize, found: Result<ReadResult, CacheMiss>) {
         let Some(outcome) = self.results.get_mut(place) else { return };
         self.bytes = self.bytes.saturating_sub(outcome.bytes());
@@ -103,8 +106,9 @@ impl PartitionResult {
         self.read.as_ref().ok().and_then(|read| read.data.as_ref())
     }
 
-    /// The bytes that this partition counts toward the fetch's size limits. Includes bytes left out
-    /// of the response, so that other partitions need not make up for them.
+    /// The number of bytes that this partition counts toward the fetch's size limits. It includes
+    /// bytes that were left out of the response, so that the fetch does not expect other partitions
+    /// to make up for them.
     fn bytes(&self) -> usize {
         self.data().map_or(0, |data| data.length + data.left_out)
     }
@@ -120,7 +124,8 @@ impl PartitionResult {
         self.read.as_ref().is_ok_and(|read| read.throttled == Throttled::HeldBack)
     }
 
-    /// Whether the result is an error, a divergence or a redirect, which must not be delayed.
+    /// Whether this partition's fetch result must be sent without waiting, because it is an error,
+    /// a diverging epoch or a redirect to a preferred read replica.
     fn must_respond_now(&self) -> bool {
         self.read.as_ref().map_or(true, |read| read.data.is_none())
     }

@@ -25,8 +25,9 @@ pub(super) struct IdlePartitions {
     /// The positions in the fetch session of the partitions that are not idle, which every fetch
     /// reads.
     pub(super) awake: BTreeSet<u64>,
-    /// The positions in the fetch session that the current periodic pass over all partitions has
-    /// not reached yet. `swept` is when the pass last advanced.
+    /// The positions of the fetch session's partitions that are still to be read in the current
+    /// periodic pass, which reads even idle partitions. `swept` is the time at which that pass last
+    /// advanced.
     sweep: Range<u64>,
     swept: Monotonic,
 }

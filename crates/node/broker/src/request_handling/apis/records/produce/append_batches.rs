@@ -32,7 +32,8 @@ pub(super) struct ResponseBuilder {
     endpoints: LeaderEndpoints,
 }
 
-/// An uncommitted append and its position in the response.
+/// An append of a Produce request that is not committed yet, and the position of its partition in
+/// the response.
 struct Waiting {
     topic: usize,
     partition: usize,
@@ -46,7 +47,8 @@ pub(super) struct Prepared {
     pub(super) acks: RequiredAcks,
 }
 
-/// Builds leader hints for clients that support them.
+/// Builds the current-leader information (KIP-951) in a Produce response, for clients that support
+/// it.
 struct Hints {
     api: Arc<RecordsApi>,
     listener: Arc<str>,
@@ -60,7 +62,8 @@ impl Hints {
     }
 }
 
-/// The topic's name, given by name or by id; `None` for an id that is not known.
+/// Resolves the name of a topic that a Produce request gives by name or by id. Returns `None` for
+/// an unknown id.
 fn topic_name(api: &RecordsApi, name: &str, topic_id: TopicId) -> Option<TopicName> {
     if topic_id == TopicId::ZERO {
         Some(TopicName::new(name))
@@ -69,7 +72,7 @@ fn topic_name(api: &RecordsApi, name: &str, topic_id: TopicId) -> Option<TopicNa
     }
 }
 
-/// The parameters shared by all partitions of a request.
+/// The parameters of a Produce request that apply to all its partitions.
 pub(super) struct Producer<'a> {
     pub(super) api: &'a Arc<RecordsApi>,
     pub(super) context: &'a RequestContext,
@@ -88,7 +91,8 @@ impl<'a> Producer<'a> {
         Self { api, context, acks, has_transactional_id }
     }
 
-    /// Builds the reply once every partition has a result.
+    /// Builds the reply to a Produce request. Called once every partition of the request has a
+    /// result in `answer`.
     pub(super) fn reply(&self, answer: ResponseBuilder, timeout_ms: i32) -> Reply {
         if self.acks == Some(RequiredAcks::None) {
             // With `acks=0` there is no response, so closing the connection signals the error.
@@ -176,7 +180,8 @@ impl<'a> Producer<'a> {
         }
     }
 
-    /// The topic's name; `None` for an id that is not known.
+    /// Resolves the name of a topic that a Produce request gives by name or by id. Returns `None`
+    /// for an unknown id.
     fn topic_name(&self, name: &str, topic_id: TopicId) -> Option<TopicName> {
         let is_named = !name.is_empty() || self.context.version <= 12;
         if topic_id == TopicId::ZERO && !is_named {
@@ -271,8 +276,8 @@ impl<'a> Producer<'a> {
     }
 }
 
-/// The message for a batch rejected before the append. Kafka sends one only for an invalid magic or
-/// size.
+/// Returns the error message for a produced batch that failed validation. As in Kafka, there is a
+/// message only for an invalid magic byte or batch size.
 fn corrupt_message(error: &ValidateError) -> Option<String> {
     match error {
         ValidateError::Corrupt {
@@ -296,8 +301,8 @@ impl ProduceError {
         Self { code, message: None, record_errors: Vec::new(), log_start_offset: -1 }
     }
 
-    /// Converts an append error as Kafka does: a message only for per-record errors, and the log
-    /// start offset only for uncommon errors.
+    /// Converts a failed append to the error for a Produce response. As in Kafka, it has a message
+    /// only for per-record errors, and the log start offset only for uncommon errors.
     pub(super) fn by(partition: &Partition, error: PartitionError) -> Self {
         let mut refused = Self::code(error_code(&error));
         let is_routine = matches!(

@@ -41,13 +41,15 @@ struct Batches {
     /// Whether schema validation is still pending.
     needs_schema_check: bool,
     transactional_id: TransactionalId,
-    /// The transactional producer. `None` if the batches name several producers.
+    /// The transactional producer that wrote the request's batches. `None` if the batches name
+    /// several different producers.
     writer: Option<TransactionalProducer>,
     /// The partitions that the transaction writes to, each with the batch's base sequence.
     partitions: Vec<(Arc<Partition>, i32)>,
 }
 
-/// A topic's response entry and its batches.
+/// One topic of a Produce request: its entry in the response, and the validated batch or the error
+/// for each of its partitions.
 struct Topic {
     entry: TopicProduceResponse,
     batches: Vec<(PartitionIndex, Result<Prepared, ProduceError>)>,
@@ -117,7 +119,8 @@ impl Batches {
         self.partitions = partitions;
     }
 
-    /// The verification result of each transactional batch, if known without the coordinator.
+    /// Verifies from local state that each transactional batch belongs to its producer's
+    /// transaction. Returns `None` if the transaction coordinator must be asked.
     fn verify_now(&self) -> Option<Vec<VerificationResult>> {
         match &self.writer {
             Some(writer) => self.api.transactions.verify_now(writer, &self.partitions),
@@ -130,7 +133,8 @@ impl Batches {
         }
     }
 
-    /// Appends the verified batches.
+    /// Appends the batches of a Produce request and builds the reply. `verified` holds the
+    /// transaction verification result of each transactional batch.
     fn append(&mut self, verified: Vec<VerificationResult>) -> Reply {
         let topics = std::mem::take(&mut self.topics);
         let Self { api, context, acks, timeout_ms, .. } = &*self;

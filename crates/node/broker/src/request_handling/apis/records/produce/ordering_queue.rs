@@ -13,10 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// A Produce request that may have to wait, for schema validation or transaction verification,
 /// before it is applied.
 pub(super) trait DeferredRequest: Send {
-    /// Applies the request if it does not need to wait.
+    /// Appends the Produce request's batches and returns its reply, if that is possible without
+    /// waiting. Returns `None` if the request must wait.
     fn now(&mut self) -> Option<Reply>;
 
-    /// Applies the request as soon as possible.
+    /// Returns a future that waits until the Produce request can proceed, then appends its batches
+    /// and yields the reply.
     fn later(self: Box<Self>) -> BoxFuture<Reply>;
 }
 
@@ -39,15 +41,16 @@ struct Slots {
 }
 
 enum Slot {
-    /// A queued request that has not been applied yet.
+    /// A queued Produce request whose batches have not been appended yet.
     DeferredRequest(Box<dyn DeferredRequest>),
-    /// The request is being applied. No later request of the connection may overtake it.
+    /// This Produce request is being processed. No later request of the connection may overtake it.
     Begun,
-    /// The request has been applied, and its response is waiting to be sent.
+    /// This Produce request has been processed, and its reply is waiting to be sent.
     Done(Box<Reply>),
 }
 
-/// A request's slot in the queue, released when it responds or the connection closes.
+/// A Produce request's place in its connection's ordering queue. It is released when the request is
+/// answered or the connection closes.
 struct QueueTicket {
     line: Arc<OrderingQueue>,
     number: u64,
@@ -68,7 +71,7 @@ impl OrderingQueues {
         Arc::clone(self.ordering_queues().entry(connection_id).or_default())
     }
 
-    /// Removes the queue of a closed connection.
+    /// Removes the queue of waiting Produce requests for a connection that has closed.
     pub(crate) fn forget(&self, connection_id: u64) {
         self.ordering_queues().remove(&connection_id);
     }
@@ -79,7 +82,8 @@ impl OrderingQueue {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies a request after all earlier ones.
+    /// Processes a Produce request once all earlier Produce requests of the same connection have
+    /// been processed.
     pub(super) fn handle(self: &Arc<Self>, mut request: Box<dyn DeferredRequest>) -> Reply {
         let mut places = self.places();
         let has_waiting = places.by_number.values().any(|place| !matches!(place, Slot::Done(_)));
@@ -93,7 +97,8 @@ impl OrderingQueue {
         Reply::Eventually(Box::pin(turn.answer()))
     }
 
-    /// Applies the requests queued behind `done`, up to the first that must wait.
+    /// Removes the finished Produce request numbered `done` from the connection's queue. Then
+    /// processes the following requests, up to the first that must wait.
     fn advance(&self, done: u64) {
         let mut places = self.places();
         places.by_number.remove(&done);
@@ -107,9 +112,9 @@ impl OrderingQueue {
 }
 
 impl QueueTicket {
-    /// Applies the queued request, unless that is already done, and returns its reply. The
-    /// connection polls this only when the response is the next to send, so all earlier requests
-    /// have been applied.
+    /// Processes this queued Produce request, unless that has already happened, and returns its
+    /// reply. The connection polls this only when the response is the next to send, so all earlier
+    /// requests have been processed.
     async fn answer(self) -> Reply {
         let place = {
             let mut places = self.line.places();

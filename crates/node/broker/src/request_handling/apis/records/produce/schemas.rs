@@ -19,7 +19,8 @@ use std::time::Duration;
 /// request timeouts.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum record errors per batch. Each one allocates a message.
+/// The maximum number of per-record schema validation errors reported for one batch. It is limited
+/// because each error allocates a message.
 const ERRORS_MAX: usize = 1000;
 
 /// The record header in which a serializer may put the id of the key's schema. `VALUE_HEADER` is
@@ -27,7 +28,7 @@ const ERRORS_MAX: usize = 1000;
 const KEY_HEADER: &[u8] = b"__key_schema_id";
 const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
-/// The validation result of a batch.
+/// The result of validating a produced batch's records against the topic's schemas.
 #[derive(Default)]
 struct ValidationResult {
     errors: Vec<RecordIndexError>,
@@ -146,7 +147,7 @@ fn validate_batch(api: &RecordsApi, ready: &Prepared) -> Result<ValidationResult
     Ok(found)
 }
 
-/// Validates a key or value. Null is always valid.
+/// Validates a record's key or value against its schema. A null key or value is always valid.
 fn fault(
     validator: Option<&mut Validator<'_>>,
     data: Option<&[u8]>,
