@@ -15,8 +15,8 @@ use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of members from which a group waits the full configured interval between two
-/// assignments. Smaller groups wait proportionally less.
+/// The group size, in members, at which a group waits the full configured interval between two
+/// partition assignments. Smaller groups wait proportionally less.
 const FULL_INTERVAL_MEMBERS: i64 = 1_000;
 
 /// Whether enough time has passed since the assignment made at `made_at_ms` to compute a new one
@@ -36,9 +36,11 @@ pub(crate) type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 /// A server-side assignor that a consumer group's members can select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Assignor {
-    /// Spreads all partitions evenly and moves as few as possible.
+    /// The `uniform` assignor, which spreads all partitions evenly over the group's members and
+    /// moves as few as possible.
     Uniform,
-    /// Gives each member a range of every topic. Topics of equal size get the same ranges.
+    /// The `range` assignor, which gives each group member a range of every topic's partitions.
+    /// Topics with equal partition counts are split the same way.
     Range,
 }
 
@@ -73,7 +75,7 @@ impl Assignor {
 /// A group member as input to an assignor.
 #[derive(Debug)]
 pub(crate) struct Subscriber<'a> {
-    /// The subscribed topics.
+    /// The IDs of the topics that the group member subscribes to.
     pub(crate) topics: Arc<BTreeSet<TopicId>>,
     /// The member's previous target assignment.
     pub(crate) before: &'a Assignment,

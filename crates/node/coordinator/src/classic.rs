@@ -31,7 +31,7 @@ use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The only protocol type whose subscriptions the coordinator can parse.
+/// The only classic group protocol type whose member subscriptions the group coordinator can parse.
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 /// A classic group.
@@ -123,7 +123,8 @@ impl ClassicGroup {
         group
     }
 
-    /// Builds the group's metadata record with `assignments`.
+    /// Builds the classic group's GroupMetadata record for `__consumer_offsets`, storing
+    /// `assignments` as the members' assignments.
     fn to_record(&self, assignments: &BTreeMap<MemberId, Bytes>) -> CoordinatorRecord {
         let members = self.members.values().map(|member| MemberMetadata {
             member_id: Str::from(member.id.as_str()),
@@ -258,7 +259,8 @@ impl ClassicGroup {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
 
-    /// Checks that the member exists and that `instance_id`, if any, belongs to it.
+    /// Checks that the group has a member `id`, and that the static `instance_id`, if given,
+    /// belongs to that member.
     fn validate_member(&self, id: &MemberId, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -305,9 +307,9 @@ impl ClassicGroup {
 
 #[cfg(test)]
 impl ClassicGroup {
-    /// The group's persisted state as text, for comparison with a replay of the log. The time of
-    /// the last state change is included only for an `Empty` group, where offset expiry uses it. A
-    /// `Stable` group's record is written slightly before that change.
+    /// Formats the group's persisted state as text, so that tests can compare it with a replay of
+    /// the log. The time of the last state change is included only for an `Empty` group, where
+    /// offset expiry uses it. A `Stable` group's record is written slightly before that change.
     pub(crate) fn digest(&self) -> String {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members: Vec<_> = self

@@ -81,8 +81,8 @@ impl Default for StreamsSettings {
 
 /// A read-only view of one version of the cluster metadata.
 pub trait Cluster: Debug + Send + Sync {
-    /// The metadata offset at which a topic was last created, deleted, expanded or moved to other
-    /// racks.
+    /// A version number for the cluster's topics: the metadata log offset at which any topic was
+    /// last created, deleted, given more partitions or moved to other racks.
     fn topics_version(&self) -> i64;
 
     /// Looks up a topic by name.
@@ -179,7 +179,8 @@ pub fn topic_hash<'a>(topic: &Topic, racks: impl Fn(PartitionIndex) -> Vec<&'a s
     XxHash3_64::oneshot(&bytes).cast_signed()
 }
 
-/// Kafka's combined hash of topic hashes, which must be in topic name order. 0 if there are none.
+/// Combines the metadata hashes of several topics into one hash, as Kafka does. `hashes` must be in
+/// topic name order. Returns 0 if there are none.
 pub(crate) fn topics_hash(hashes: impl Iterator<Item = i64>) -> i64 {
     let bytes: Vec<u8> = hashes.flat_map(i64::to_le_bytes).collect();
     if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes).cast_signed() }

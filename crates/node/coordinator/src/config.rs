@@ -18,7 +18,8 @@ pub struct CoordinatorConfig {
     pub initial_rebalance_delay_ms: i32,
     /// `group.max.size`: maximum members of a classic group.
     pub group_size_max: usize,
-    /// `offset.metadata.max.bytes`: maximum characters of an offset's metadata.
+    /// `offset.metadata.max.bytes`: the maximum length, in characters, of the metadata string that
+    /// a client commits with an offset.
     pub offset_metadata_length_max: usize,
     /// `offsets.commit.timeout.ms`: how long a request waits for its records to be committed.
     pub write_timeout: Duration,

@@ -47,7 +47,8 @@ use std::sync::Arc;
 /// The member epoch of a static member that has left temporarily and keeps its assignment.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// The initial group and assignment epoch. Joining members have epoch 0.
+/// The group epoch and assignment epoch of a new consumer group. It is above 0, because 0 is the
+/// member epoch of a member that is joining.
 const FIRST_EPOCH: i32 = 1;
 
 /// A group that uses the consumer rebalance protocol (KIP-848), in which the coordinator assigns
@@ -72,14 +73,15 @@ pub(crate) struct ConsumerGroup {
 /// memory only: a new coordinator checks again.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckedVersions {
-    /// The version of the topic metadata (`Cluster::topics_version`) that the group epoch is up to
-    /// date with.
+    /// The version of the cluster's topic metadata (`Cluster::topics_version`) whose changes the
+    /// group's epoch already reflects.
     pub(crate) topics: Option<i64>,
     /// The version of the topic metadata against which the group's regex subscriptions were last
     /// resolved, and the time of that resolution in Unix milliseconds.
     pub(crate) patterns: Option<(i64, i64)>,
-    /// The topic metadata version and the time, in Unix milliseconds, of a regex resolution that
-    /// changed the matched topics and whose records may not have reached the log.
+    /// The topic metadata version and the time (Unix milliseconds) at which the group's regex
+    /// subscriptions were found to match different topics. The records of that change may not have
+    /// reached the log.
     pub(crate) changed_patterns: Option<(i64, i64)>,
 }
 
@@ -158,8 +160,9 @@ impl ConsumerGroup {
         info.classic.as_ref().map(|classic| classic.session_timeout_ms)
     }
 
-    /// The revocation timer for member `id`, with its epoch and rebalance timeout, if the member
-    /// must revoke partitions and does not use the classic protocol.
+    /// Returns the timer to start for member `id` if it must revoke partitions, with the member's
+    /// epoch and rebalance timeout. Returns `None` if it has nothing to revoke or uses the classic
+    /// protocol.
     pub(crate) fn revocation(&self, id: &MemberId) -> Option<Revocation> {
         let member = self.members.get(id)?;
         let current = member.current.as_ref()?;
@@ -209,7 +212,8 @@ impl ConsumerGroup {
 
 #[cfg(test)]
 impl ConsumerGroup {
-    /// The group's persisted state as text, for comparison with a replay of the log.
+    /// Formats the group's persisted state as text, so that tests can compare it with a replay of
+    /// the log.
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, has_partition_metadata, assignment, members, targets, .. } = self;
         let Self { patterns, index, .. } = self;
@@ -219,8 +223,8 @@ impl ConsumerGroup {
         )
     }
 
-    /// The partitions that several members own at once. Any result violates an invariant of the
-    /// group.
+    /// Returns the partitions that several members of the group own at once. A non-empty result
+    /// indicates a bug.
     pub(crate) fn shared_partitions(&self) -> Vec<(TopicId, PartitionIndex)> {
         let held = self.index.held.iter();
         held.filter(|(_, holders)| **holders > 1).map(|(partition, _)| *partition).collect()

@@ -7,20 +7,22 @@ use bytes::Bytes;
 use keld_types::LeaderEpoch;
 use keld_wire::TaggedFields;
 
-/// The tag of a tagged field in an offset commit record that says who committed the offset. Its
-/// int32 value is the topic's mirror epoch for a client's commit, or [`COPIED`] for a cluster
-/// link's. The tag is far above Kafka's own tags.
+/// The tag number of the tagged field in an offset commit record that says who committed the
+/// offset. For a client's commit, the field's int32 value is the topic's `keld.mirror.epoch`
+/// config. For a cluster link's commit, it is [`COPIED`]. The number is far above Kafka's own tags.
 const ORIGIN_TAG: u32 = 10_000;
-/// The tag of a tagged field in an offset commit record that holds, as an int64, the expiry time
-/// that an old client requested. Version 4 of the record has no field for it.
+/// The tag number of the tagged field in an offset commit record that holds the offset's expiry
+/// time as an int64. Old clients can request such a time, but version 4 of the record has no field
+/// for it.
 const EXPIRY_TAG: u32 = 10_001;
 const COPIED: i32 = -1;
 
-/// The writer of a committed offset, as far as cluster links need to know.
+/// Whether a group's offset was committed by a client or copied by a cluster link, which mirrors
+/// topics from another cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetOrigin {
-    /// The offset was committed while no cluster link mirrored the topic, or by a version that did
-    /// not record who committed it.
+    /// The committed offset has no recorded origin. Either no cluster link mirrored the topic at
+    /// the time of the commit, or an older Keld version wrote it.
     Unmarked,
     /// A cluster link copied the offset from the source cluster.
     Copied,

@@ -11,7 +11,8 @@ use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, Topic
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// One committed offset.
+/// The offset that a group has committed for one partition, with the commit's metadata and
+/// timestamps.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CommittedOffset {
     /// The position in `__consumer_offsets` of the record that committed this offset.
@@ -64,7 +65,8 @@ impl OffsetMap {
     }
 }
 
-/// The producers with a pending transactional commit, by group and partition.
+/// For each group and partition, the producers whose open transactions contain an offset commit for
+/// that partition.
 type OpenTransactions =
     BTreeMap<GroupId, BTreeMap<(TopicName, PartitionIndex), BTreeSet<ProducerId>>>;
 
@@ -118,12 +120,13 @@ impl Offsets {
         self.open.contains_key(group)
     }
 
-    /// Whether the group has any committed or pending offset.
+    /// Whether the group has any committed offset, or any offset that is pending in an open
+    /// transaction.
     pub(crate) fn knows(&self, group: &str) -> bool {
         self.committed.0.contains_key(group) || self.open.contains_key(group)
     }
 
-    /// The group's partitions with a pending transactional commit.
+    /// The partitions for which an open transaction contains an offset commit of the group.
     pub(crate) fn unstable_of_group(
         &self,
         group: &str,

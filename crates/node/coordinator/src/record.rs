@@ -18,7 +18,7 @@ use keld_wire::coordinator_records::{
 use keld_wire::{Decode, Decoder, Encode, Encoder, Str};
 use std::sync::Arc;
 
-/// A key and value for a coordinator's internal topic.
+/// The key and value of one record in a coordinator's internal topic, such as `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorRecord {
     /// The record key, never empty.
@@ -34,7 +34,8 @@ impl CoordinatorRecord {
     }
 }
 
-/// The Kafka 4.4 record type IDs that the coordinator understands.
+/// The type IDs of the `__consumer_offsets` records that the group coordinator understands, as
+/// Kafka 4.4 defines them.
 pub(crate) mod kind {
     pub(crate) const LEGACY_OFFSET_COMMIT: i16 = 0;
     pub(crate) const OFFSET_COMMIT: i16 = 1;
@@ -72,22 +73,24 @@ const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
 /// A parsed `__consumer_offsets` record.
 #[derive(Debug)]
 pub(crate) enum Parsed {
-    /// A committed offset, or its removal.
+    /// A record that stores a group's committed offset for one partition, or the tombstone that
+    /// deletes it.
     Offset {
         group: GroupId,
         topic: TopicName,
         partition: PartitionIndex,
         value: Option<CommittedOffset>,
     },
-    /// A classic group, or its removal.
+    /// A record that stores a classic group's metadata, or the tombstone that deletes the group if
+    /// `value` is `None`.
     Group { group: GroupId, value: Option<GroupMetadataValue> },
-    /// A record of a consumer group.
+    /// A `__consumer_offsets` record that belongs to a consumer protocol (KIP-848) group.
     Consumer { group: GroupId },
-    /// A record of a share group.
+    /// A `__consumer_offsets` record that belongs to a share group.
     Share { group: GroupId },
-    /// A record of a streams group.
+    /// A `__consumer_offsets` record that belongs to a streams group.
     Streams { group: GroupId },
-    /// An unrecognized record, with the reason.
+    /// A `__consumer_offsets` record that could not be parsed and is skipped. Holds the reason.
     Skipped(String),
 }
 
@@ -176,7 +179,8 @@ pub(crate) fn first_string(input: &mut Bytes) -> Result<Arc<str>, String> {
     std::str::from_utf8(&text).map(Arc::from).map_err(|_| "key is not UTF-8".to_owned())
 }
 
-/// Splits a value into its version prefix and body.
+/// Splits the value of a coordinator record into its int16 schema version and the encoded message
+/// after it.
 pub(crate) fn value_version(value: &Bytes) -> Result<(i16, Bytes), String> {
     let mut body = value.clone();
     let version = body.try_get_i16().map_err(|_| "value too short".to_owned())?;
@@ -187,8 +191,8 @@ pub(crate) fn decode<T: Decode>(body: Bytes, version: i16, what: &str) -> Result
     T::decode(&mut Decoder::new(body), version).map_err(|error| format!("{what}: {error}"))
 }
 
-/// Encodes a record key or value: the int16 `number`, which is the record type in a key and the
-/// schema version in a value, followed by `message`.
+/// Encodes a coordinator record's key or value as the int16 `number` followed by `message`. In a
+/// key, `number` is the record type. In a value, it is the schema version.
 pub(crate) fn encode<T: Encode>(number: i16, message: &T, version: i16) -> Bytes {
     let mut out = Encoder::new();
     out.i16(number);

@@ -4,7 +4,8 @@ use keld_types::TopicName;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The ACLs of a request's principal, for topics that the request does not name.
+/// Checks the ACLs of a request's principal on topics that the request does not list, such as those
+/// that a regex subscription matches.
 pub trait TopicAccess: Debug + Send + Sync {
     /// Whether the principal has DESCRIBE on `topic`.
     fn may_describe(&self, topic: &TopicName) -> bool;
@@ -29,7 +30,8 @@ pub struct RequestContext {
 /// Maximum string length in a `__consumer_offsets` record.
 pub(crate) const STRING_LENGTH_MAX: usize = 32_767;
 
-/// Maximum length of a member ID's prefix, leaving room for a dash and a UUID.
+/// Maximum length of the client ID or instance ID at the start of a generated member ID. It leaves
+/// room for the dash and the UUID that follow.
 const MEMBER_ID_PREFIX_MAX: usize = STRING_LENGTH_MAX - 37;
 
 impl RequestContext {
@@ -37,7 +39,8 @@ impl RequestContext {
         self.topic_access.as_ref().is_none_or(|access| access.may_describe(topic))
     }
 
-    /// Generates a plain UUID as the ID of a member that supplied none.
+    /// Generates a member ID that consists only of a UUID, for a group member that did not supply
+    /// its own ID.
     pub(crate) fn short_id(&self) -> String {
         let mut bits = self.random;
         if keld_types::Uuid::from_random(bits).is_none() {

@@ -39,7 +39,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Backoff before retrying a failed deletion of the offsets of deleted topics.
+/// How long the group coordinator waits before it retries a failed attempt to delete the committed
+/// offsets of deleted topics.
 const TOPIC_DELETION_RETRY: Duration = Duration::from_secs(10);
 
 /// The groups and offsets of one partition of `__consumer_offsets`.
@@ -60,8 +61,8 @@ pub struct GroupShard {
     classic: BTreeMap<GroupId, ClassicGroup>,
     consumer: BTreeMap<GroupId, ConsumerGroup>,
     share: BTreeMap<GroupId, ShareGroup>,
-    /// When the coordinator sent each unanswered request to initialize share partition state, in
-    /// Unix milliseconds, by share group and topic.
+    /// The send times, in Unix milliseconds, of the InitializeShareGroupState requests that are
+    /// still unanswered, by share group and topic.
     share_init_requested: BTreeMap<GroupId, BTreeMap<TopicId, i64>>,
     streams: BTreeMap<GroupId, StreamsGroup>,
     /// Consumer groups that were just downgraded to classic groups.
@@ -72,9 +73,10 @@ pub struct GroupShard {
     timers: Timers,
     out: Outbox,
     appending: Option<Appending>,
-    /// Appends that await commit, in log order.
+    /// The appends to `__consumer_offsets` that the high watermark has not passed yet, in log
+    /// order, each with the replies that wait for it.
     uncommitted: VecDeque<Uncommitted>,
-    /// Deleted topics whose offsets have not all been removed yet.
+    /// The deleted topics for which some groups' committed offsets have not been removed yet.
     deleted_topics: Vec<(TopicName, TopicId)>,
     skipped_records: u64,
 }
@@ -411,8 +413,8 @@ impl GroupShard {
         Some(act(group, &mut ShardContext { config, timers, out, now }))
     }
 
-    /// Takes the records and replies that the current call has collected, and returns them as a
-    /// `Step` for the driver.
+    /// Returns the log records to append and the replies to send that the current call to the
+    /// coordinator has collected, and empties those buffers.
     fn step(&mut self, now: Now) -> Step {
         let Outbox { records, mut replies, pending } = std::mem::take(&mut self.out);
         if records.is_empty() {

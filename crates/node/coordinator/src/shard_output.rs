@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Identifies a request that awaits its reply. Assigned by the driver and never reused.
+/// Identifies a request to a coordinator until its reply is sent. The broker assigns the tokens and
+/// never reuses one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplyToken(u64);
 
@@ -28,7 +29,7 @@ impl ReplyToken {
         Self(number)
     }
 
-    /// The token's number.
+    /// Returns the number from which this reply token was created.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -57,9 +58,10 @@ pub enum Reply {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     /// The StreamsGroupHeartbeat response, with the internal topics to create.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse, Vec<CreatableTopic>),
-    /// The operation succeeded and has no result.
+    /// The request to the group coordinator succeeded, and there is no response data.
     Done,
-    /// The whole request failed. The caller encodes the error for the API and version.
+    /// The whole request to the group coordinator failed with this error. The caller builds the
+    /// error response for the request's API and version.
     Error(ErrorCode),
 }
 
@@ -78,7 +80,8 @@ impl From<ErrorCode> for Reply {
 pub struct Step<R = Reply> {
     /// The records to append atomically to the coordinator's internal topic.
     pub records: Vec<CoordinatorRecord>,
-    /// Replies to send immediately.
+    /// The replies that the broker must send immediately, each with the token of the request that
+    /// it answers.
     pub replies: Vec<(ReplyToken, R)>,
 }
 
@@ -92,17 +95,23 @@ impl<R> Default for Step<R> {
 /// the append fails.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Distribute the leader's assignment and make the group `Stable`.
+    /// Once the record with the group leader's assignment is committed, send each member its
+    /// assignment and make the group `Stable`.
     Assignment { group: GroupId, generation: Generation, assignments: BTreeMap<MemberId, Bytes> },
-    /// A static member rejoined with a new member ID.
+    /// Complete a static member's rejoin once the record with its new member ID is committed, or
+    /// roll it back if the append fails.
     StaticMember(StaticMember),
-    /// A group lost its last member.
+    /// The appended record says that this classic group lost its last member. The append is retried
+    /// if it fails.
     EmptyGroup(GroupId),
-    /// A group was created. It must be dropped if its record cannot be appended.
+    /// The appended record creates this group. The group must be dropped from memory if the append
+    /// fails.
     NewGroup(GroupId),
-    /// A consumer group member was removed after a timeout.
+    /// The appended records remove this consumer group member after a timeout. The removal is
+    /// retried if the append fails.
     RemovedMember(GroupId, MemberId),
-    /// A share group member was removed after its session timed out.
+    /// The appended records remove this share group member after its session timed out. The removal
+    /// is retried if the append fails.
     RemovedShareMember(GroupId, MemberId),
 }
 
@@ -158,8 +167,8 @@ impl ShardContext<'_> {
         self.out.replies.push((token, reply));
     }
 
-    /// Holds back `reply` until all records appended so far, including those of the current call,
-    /// are committed.
+    /// Holds back `reply` until every record that the coordinator has produced so far is committed
+    /// to the log, including records that are not appended yet.
     pub(crate) fn hold(&mut self, token: ReplyToken, reply: Reply) {
         self.out.pending.held.push((token, reply));
     }

@@ -29,7 +29,8 @@ use keld_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::Member;
 use std::collections::BTreeMap;
 
-/// The initial group and assignment epoch. Joining members have epoch 0.
+/// The group epoch and assignment epoch of a new share group. It is above 0, because 0 is the
+/// member epoch of a member that is joining.
 const FIRST_EPOCH: i32 = 1;
 
 /// A share group (KIP-932), whose members can consume the same partition concurrently.
@@ -41,9 +42,9 @@ pub(crate) struct ShareGroup {
     targets: BTreeMap<MemberId, Assignment>,
     state: Option<StatePartitions>,
     last_offset: Option<Offset>,
-    /// The offset of the group's latest record and the topic metadata version at which a heartbeat
-    /// last found nothing to update. While both are unchanged, heartbeats take a fast path. Kept in
-    /// memory only.
+    /// The offset of the share group's latest record and the topic metadata version, as of the last
+    /// heartbeat that found nothing to update. While both are unchanged, heartbeats take a fast
+    /// path. Kept in memory only.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
 }
 
@@ -148,7 +149,8 @@ impl ShareGroup {
         records
     }
 
-    /// The group's persisted state as text, for comparison with a replay of the log.
+    /// Formats the group's persisted state as text, so that tests can compare it with a replay of
+    /// the log.
     #[cfg(test)]
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, assignment, members, targets, state, .. } = self;

@@ -20,10 +20,12 @@ use std::time::Duration;
 /// batch and calls [`appended`](Self::appended) or [`append_failed`](Self::append_failed) before
 /// any other method.
 pub trait CoordinatorMachine: Send + 'static {
-    /// The reply type. It can be built from an error code that fails the whole request.
+    /// The type of the coordinator's replies to requests. It can be built from an error code that
+    /// fails the whole request.
     type Reply: From<ErrorCode> + Send + 'static;
 
-    /// Replays the record at `offset`. `producer` is set if the record is transactional.
+    /// Applies the internal topic's record at `offset` while the coordinator loads its state.
+    /// `producer` is set if the record is transactional.
     fn replay(&mut self, record: &CoordinatorRecord, offset: Offset, producer: Option<ProducerId>);
 
     /// Replays the marker that ends a producer's transaction.
@@ -32,7 +34,8 @@ pub trait CoordinatorMachine: Send + 'static {
     /// Ends the replay of the log, starts the timers and begins serving requests.
     fn finish_loading(&mut self, now: Now) -> Step<Self::Reply>;
 
-    /// The number of records that could not be parsed and were skipped.
+    /// The number of records in the coordinator's internal topic that could not be parsed and were
+    /// skipped.
     fn skipped_records(&self) -> u64;
 
     /// When [`fire`](Self::fire) must next be called, if any timer is set.
@@ -41,19 +44,23 @@ pub trait CoordinatorMachine: Send + 'static {
     /// Runs one expired timer. Returns `None` if none has expired.
     fn fire(&mut self, now: Now) -> Option<Step<Self::Reply>>;
 
-    /// Reports that the records of the previously returned `Step` were appended at `base_offset`.
+    /// Tells the coordinator that the records it last returned were appended to its internal topic
+    /// at `base_offset`.
     fn appended(&mut self, base_offset: Offset, now: Now) -> Step<Self::Reply>;
 
-    /// Reports that the records of the previously returned `Step` could not be appended.
+    /// Tells the coordinator that the records it last returned could not be appended to its
+    /// internal topic.
     fn append_failed(&mut self, error: ErrorCode, now: Now) -> Step<Self::Reply>;
 
-    /// Reports that all records below `high_watermark` are committed.
+    /// Tells the coordinator that all records of its internal topic's partition below
+    /// `high_watermark` are committed.
     fn committed(&mut self, high_watermark: Offset, now: Now) -> Step<Self::Reply>;
 
     /// Whether any reply or follow-up action is waiting for appended records to be committed.
     fn has_uncommitted(&self) -> bool;
 
-    /// Reports that `topics` were deleted.
+    /// Tells the coordinator that `topics` were deleted, so that it can remove any state that it
+    /// keeps for them.
     fn topics_deleted(&mut self, topics: Vec<(TopicName, TopicId)>, now: Now) -> Step<Self::Reply>;
 
     /// Unloads the coordinator state when this broker stops leading the internal topic's partition.

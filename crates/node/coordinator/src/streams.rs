@@ -37,7 +37,8 @@ use topology::{Topics as _, Topology};
 /// The member epoch of a static member that has left temporarily and keeps its assignment.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// The initial group and assignment epoch. Joining members have epoch 0.
+/// The group epoch and assignment epoch of a new streams group. It is above 0, because 0 is the
+/// member epoch of a member that is joining.
 const FIRST_EPOCH: i32 = 1;
 
 /// A group that uses the streams rebalance protocol (KIP-1071), in which the coordinator assigns
@@ -53,17 +54,18 @@ pub(crate) struct StreamsGroup {
     pub(crate) soft_state: SoftState,
 }
 
-/// In-memory state of a streams group. A new coordinator recomputes it or learns it from
-/// heartbeats.
+/// The part of a streams group's state that is not stored in the log. A new coordinator recomputes
+/// it or learns it from heartbeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SoftState {
     /// The group's topology resolved against the cluster's topics, with the topic metadata version
     /// at which it was resolved.
     topics: Option<(i64, Arc<ResolvedTopology>)>,
     progress: TaskOffsetsByMember,
-    /// The member that requested a shutdown of the whole application.
+    /// The group member that requested a shutdown of the whole Kafka Streams application, if any.
     shutdown: Option<MemberId>,
-    /// Incremented when the interactive query endpoints change.
+    /// A counter that is incremented whenever the Kafka Streams interactive query endpoints of the
+    /// group's members change.
     endpoints_epoch: i32,
 }
 
@@ -165,14 +167,15 @@ impl StreamsGroup {
 
 #[cfg(test)]
 impl StreamsGroup {
-    /// The group's persisted state as text, for comparison with a replay of the log.
+    /// Formats the group's persisted state as text, so that tests can compare it with a replay of
+    /// the log.
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, assignment, topology, members, targets, .. } = self;
         format!("{epoch:?} {assignment:?} {topology:?} {members:?} {targets:?}")
     }
 
-    /// The active tasks that several members own at once. Any result violates an invariant of the
-    /// group.
+    /// Returns the active tasks that several members of the streams group own at once. A non-empty
+    /// result indicates a bug.
     pub(crate) fn shared_tasks(&self) -> Vec<String> {
         let held = self.members.values().filter_map(|member| member.current.as_ref());
         let held = held.flat_map(|it| it.assigned.active.keys().chain(it.revoking.active.keys()));

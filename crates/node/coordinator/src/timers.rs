@@ -9,13 +9,15 @@ use std::time::Duration;
 /// Identifies a timer. Scheduling the same key again replaces the earlier timer.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum TimerKey {
-    /// The session timeout of a classic group member, including pending members.
+    /// The timer for the session timeout of a classic group member, or of a member that has an ID
+    /// but has not joined yet.
     Heartbeat(GroupId, MemberId),
     /// The join phase timeout of a classic group.
     Join(GroupId),
     /// The sync phase timeout of a classic group.
     Sync(GroupId),
-    /// The retry of a failed append of an empty group's record.
+    /// The timer that retries a failed append of the record that says that a classic group is
+    /// empty.
     EmptyGroup(GroupId),
     /// A timeout of a consumer or streams group member.
     Consumer(GroupId, MemberId, MemberTimeout),
@@ -23,11 +25,13 @@ pub(crate) enum TimerKey {
     Share(GroupId, MemberId),
     /// The initial rebalance delay of a streams group.
     StreamsDelay(GroupId),
-    /// The timeout of the oldest write that awaits commit.
+    /// The timer that fails the requests of the oldest uncommitted append to `__consumer_offsets`
+    /// when that write times out.
     Commit,
     /// The periodic check for expired offsets.
     Sweep,
-    /// The next round of tombstones for the offsets of deleted topics.
+    /// The timer that writes the next batch of tombstones for the committed offsets of deleted
+    /// topics.
     TopicDeletion,
 }
 
@@ -53,7 +57,8 @@ impl MemberTimeout {
 pub(crate) enum TimerAction {
     /// The timer carries no data. Its `TimerKey` alone determines what happens when it expires.
     Expire,
-    /// The initial rebalance delay. It is extended, up to `remaining_ms`, while new members arrive.
+    /// The timer measures a classic group's initial rebalance delay. The delay is extended by up to
+    /// `remaining_ms` while new members keep arriving.
     InitialJoin {
         /// The length in milliseconds of the initial rebalance delay, or of its latest extension,
         /// that this timer measures.
@@ -67,7 +72,8 @@ pub(crate) enum TimerAction {
     MemberEpoch(i32),
 }
 
-/// A deadline and a sequence number that keeps equal deadlines in scheduling order.
+/// The sort key of a timer: its deadline, and a sequence number that keeps timers with equal
+/// deadlines in scheduling order.
 type Slot = (Duration, u64);
 
 #[derive(Debug, Default)]

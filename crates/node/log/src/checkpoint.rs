@@ -18,10 +18,11 @@ use std::fmt::Write as _;
 /// maximum-length topic names.
 pub(crate) const BYTES_MAX: u64 = 512 << 20;
 
-/// Offsets by partition: the content of each of a log directory's four offset checkpoints.
+/// One offset per partition. Each of a log directory's four offset checkpoint files, such as
+/// `recovery-point-offset-checkpoint`, stores such a map.
 pub(crate) type PartitionOffsets = BTreeMap<TopicPartition, Offset>;
 
-/// Encodes an offset checkpoint.
+/// Encodes one offset per partition as the text of a Kafka offset checkpoint file.
 pub(crate) fn encode_offsets(offsets: &PartitionOffsets) -> String {
     let mut text = format!("0\n{}\n", offsets.len());
     for (partition, offset) in offsets {
@@ -31,7 +32,7 @@ pub(crate) fn encode_offsets(offsets: &PartitionOffsets) -> String {
     text
 }
 
-/// Parses an offset checkpoint.
+/// Parses the text of a Kafka offset checkpoint file into one offset per partition.
 pub(crate) fn decode_offsets(content: &[u8]) -> Result<PartitionOffsets, String> {
     let mut offsets = PartitionOffsets::new();
     decode(content, |line| {

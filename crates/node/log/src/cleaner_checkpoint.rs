@@ -54,7 +54,8 @@ impl CleanerOffsets {
         held.is_changed |= held.offsets.remove(partition).is_some();
     }
 
-    /// Calls `replace_file` with the encoded checkpoint if it changed since the last write.
+    /// Writes `cleaner-offset-checkpoint` by passing its content to `replace_file`. Does nothing if
+    /// the offsets have not changed since the last write.
     pub(crate) fn write(
         &self,
         replace_file: impl FnOnce(&str) -> Result<(), LogError>,

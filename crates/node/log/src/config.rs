@@ -5,7 +5,8 @@
 /// unlimited where Kafka allows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment is rolled before it grows beyond this.
+    /// `segment.bytes`: the maximum size of a segment in bytes. A new segment is rolled before the
+    /// active one exceeds it.
     pub segment_bytes: u64,
     /// `segment.ms`: a segment whose first batch is older than this is rolled by the next append.
     pub segment_ms: i64,
@@ -19,8 +20,8 @@ pub struct LogConfig {
     pub flush_messages: i64,
     /// `flush.ms`: sync when the oldest record that is not yet durable is this old.
     pub flush_ms: i64,
-    /// Whether rolling a segment requests a flush. If false, only `flush_messages`, `flush_ms` and
-    /// a clean shutdown trigger one.
+    /// Whether rolling a new segment requests a flush of the previous one. If false, the log is
+    /// flushed only for `flush.messages`, `flush.ms` or a clean shutdown.
     pub flush_sealed: bool,
     /// `retention.bytes`: the log size above which the oldest segments are deleted. −1 is
     /// unlimited.
@@ -44,13 +45,14 @@ pub struct LogConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `preallocate`: reserve the segment's space when it is created.
     pub preallocate: bool,
-    /// `keld.disk.zeros.preallocation`: zero-fill the space after the last batch to speed up small fsyncs.
+    /// `keld.disk.zeros.preallocation`: whether the log may write zeros to the segment file ahead
+    /// of its appends, which speeds up small fsyncs.
     pub zeros_ahead: bool,
     /// `keld.disk.free.min.bytes`: free space that appends must leave on the volume. Logs that may
     /// fill the volume use 0.
     pub free_bytes_min: u64,
-    /// Never close the active segment to free file descriptors. Set for a log that the node cannot
-    /// run without.
+    /// Whether the active segment's file stays open even when the process is short of file
+    /// descriptors. Set for a log that the node cannot run without, such as the metadata log.
     pub pin_active_file: bool,
     /// `producer.id.expiration.ms`: the state of a producer expires after this idle time.
     pub producer_id_expiration_ms: i64,
@@ -61,7 +63,8 @@ pub struct LogConfig {
 /// The topic settings that `keld_record::validate` needs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppendRules {
-    /// `compression.type` and its level: the producer's codec or a fixed one.
+    /// The topic's `compression.type` and compression level: either keep the producer's codec, or
+    /// store batches with a fixed codec.
     pub compression: keld_record::CompressionTarget,
     /// `message.timestamp.type`: whether records keep the producer's timestamp or get the broker's
     /// append time.

@@ -23,7 +23,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// When closing at least this many logs, sync the whole volume instead of each log.
+/// The minimum number of logs closed together for which one sync of the whole file system replaces
+/// a separate sync of each log.
 const VOLUME_SYNC_MIN: usize = 16;
 
 /// A partition's directory within a log directory.
@@ -32,8 +33,8 @@ pub struct PartitionDirectory {
     /// The partition that the directory holds. The topic name is truncated if the directory name
     /// had to be shortened.
     pub partition: TopicPartition,
-    /// Whether the directory is the current replica, a future replica, marked for deletion or
-    /// stray.
+    /// The role of the partition directory: it holds the current replica or a future replica, is
+    /// marked for deletion, or belongs to no known topic (stray).
     pub kind: DirectoryKind,
     /// The path of the directory.
     pub path: PathBuf,
@@ -50,7 +51,7 @@ pub struct OpenLog {
     pub topic_id: Option<TopicId>,
     /// The log's configuration.
     pub config: LogConfig,
-    /// Wall-clock time in milliseconds.
+    /// The current time in Unix milliseconds.
     pub now_ms: i64,
 }
 
@@ -61,11 +62,11 @@ pub struct LogDirectory {
     meta: MetaProperties,
     shutdown: Shutdown,
     previous_broker_epoch: Option<BrokerEpoch>,
-    /// The saved state of each log from the last clean shutdown, for the logs that have not been
-    /// opened yet. It lets a log open without reading its files.
+    /// The state that each partition log had at the last clean shutdown, kept until that log is
+    /// opened. With it, a log can be opened without reading its files.
     manifest: Mutex<Manifest>,
-    /// The state of each log closed during this shutdown, to be saved in the manifest file for the
-    /// next startup.
+    /// The state of each partition log that this shutdown has closed. It is saved to a file so that
+    /// the next startup can open the logs without reading their files.
     closed: Mutex<Manifest>,
     /// The lock on the log directory's `.lock` file, held until drop or `release`.
     lock: Mutex<Option<Box<dyn DirectoryLock>>>,
@@ -97,8 +98,8 @@ impl LogDirectory {
         disk.replace_file(&file, meta.encode().as_bytes()).map_err(LogError::io("write", &file))
     }
 
-    /// Opens a formatted log directory: locks it, loads its checkpoints and its manifest of saved
-    /// log states, and removes the clean shutdown marker.
+    /// Opens a formatted log directory. This locks the directory, loads its offset checkpoints and
+    /// the log states saved at the last clean shutdown, and removes the clean shutdown marker file.
     pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, LogError> {
         let lock = match disk.lock(&path.join(file_names::LOCK)) {
             Ok(lock) => lock,
@@ -256,7 +257,8 @@ impl LogDirectory {
         PartitionLog::open(&self.shared, path, setup)
     }
 
-    /// Stages a log's changed offsets for the next [`write_checkpoints`](Self::write_checkpoints).
+    /// Records a log's recovery point, log start offset and high watermark in memory, if they
+    /// changed. The next [`write_checkpoints`](Self::write_checkpoints) writes them to disk.
     pub fn note_offsets(&self, log: &PartitionLog) {
         let offsets = (log.recovery_point(), log.log_start_offset(), log.high_watermark());
         if log.noted_offsets().replace(offsets) == offsets {
@@ -279,9 +281,9 @@ impl LogDirectory {
         self.shared.write_checkpoints()
     }
 
-    /// Closes the log and renames its directory according to `kind`: marks it for deletion, marks
-    /// it as stray, or turns a future replica into the current one. `unique` is the name suffix
-    /// that distinguishes directories of the same partition.
+    /// Closes a partition's log and renames its directory. Depending on `kind`, the new name marks
+    /// the directory for deletion, marks it as stray, or makes a future replica the current one.
+    /// `unique` is the name suffix that distinguishes directories of the same partition.
     pub fn retire(
         &self,
         log: PartitionLog,
@@ -342,9 +344,9 @@ impl LogDirectory {
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 
-    /// Closes logs for a clean shutdown and records their offsets for the next checkpoint write. A
-    /// few logs are synced one by one, many with a single volume sync. Returns the logs that
-    /// failed, each with its error.
+    /// Closes partition logs for a clean shutdown, and records their offsets for the next
+    /// checkpoint write. If there are many logs, the whole file system is synced once instead of
+    /// each log separately. Returns the logs that failed, each with its error.
     pub fn close_logs(
         &self,
         logs: Vec<PartitionLog>,
@@ -433,9 +435,9 @@ fn locked(manifest: &Mutex<Manifest>) -> MutexGuard<'_, Manifest> {
     manifest.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Loads the manifest, the log states saved at the last clean shutdown, if its fingerprint matches
-/// the one in the clean shutdown marker `mark`. Drops logs whose directory is missing. Returns an
-/// empty manifest on a mismatch.
+/// Loads the manifest file, which holds the log states saved at the last clean shutdown. Returns an
+/// empty manifest unless the file's length and checksum match those in `mark`, the content of the
+/// clean shutdown marker file. Logs whose directory is missing are left out.
 fn trusted_manifest(shared: &DirectoryState, mark: &[u8]) -> Result<Manifest, LogError> {
     let Some(fingerprint) = metadata_files::decode_manifest_fingerprint(mark) else {
         return Ok(Manifest::new());
@@ -476,14 +478,14 @@ fn missing_ancestors(disk: &dyn Disk, path: &Path) -> Result<Vec<PathBuf>, LogEr
     Ok(missing)
 }
 
-/// Derives a unique directory suffix from the topic ID and the time.
+/// Derives from the topic ID and the time a suffix that makes a partition directory's name unique.
 fn unique_of(topic_id: Option<TopicId>, now_ms: i64) -> String {
     let id = topic_id.unwrap_or_default().uuid();
     format!("{:016x}{:016x}", id.most_significant() ^ id.least_significant(), now_ms)
 }
 
-/// Reads a checkpoint. Treating a corrupt one as empty is safe: recovery starts earlier, and the
-/// high watermark is learned again.
+/// Reads the log directory's offset checkpoint file `name`. A corrupt file is treated as empty.
+/// That is safe, because log recovery then starts earlier and the high watermark is learned again.
 fn read_offsets(shared: &DirectoryState, name: &str) -> Result<PartitionOffsets, LogError> {
     let path = shared.path.join(name);
     let Some(content) = shared.read_small(&path, checkpoint::BYTES_MAX)? else {

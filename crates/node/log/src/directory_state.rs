@@ -29,8 +29,8 @@ const LOGGED_FILES_MAX: usize = 1000;
 pub(crate) struct DirectoryState {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) path: PathBuf,
-    /// The directory's volume, held open so that it reports every write-back error. `None` if
-    /// syncing a whole volume is not supported.
+    /// A handle for syncing the whole file system that holds the log directory, or `None` if that
+    /// is not supported. It stays open so that a sync reports every write-back error.
     pub(crate) volume: Option<Arc<dyn Volume>>,
     /// The cache of open files of the active segments in this log directory.
     pub(crate) open_files: OpenFiles,
@@ -131,7 +131,8 @@ impl DirectoryState {
         held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
     }
 
-    /// Raises a recovery point to `durable`, to be persisted by the next checkpoint write.
+    /// Raises a partition's recovery point to `durable`, the offset below which its log is synced.
+    /// The next checkpoint write persists it.
     pub(crate) fn raise_recovery_point(&self, partition: &TopicPartition, durable: Offset) {
         let mut held = self.checkpoints();
         let known = held.recovery_points.get(partition).copied();
@@ -244,7 +245,7 @@ impl DirectoryState {
         had_cached || self.open_files.release_descriptors()
     }
 
-    /// Syncs everything on the volume.
+    /// Syncs the whole file system that holds the log directory.
     pub(crate) fn sync_volume(&self) -> Result<(), LogError> {
         let Some(volume) = &self.volume else { return Ok(()) };
         volume.sync().map_err(|error| self.failure("sync", &self.path, error))
@@ -259,8 +260,8 @@ impl DirectoryState {
     }
 
     /// Converts an I/O error to a `LogError`, and takes the log directory offline if the error is
-    /// fatal. A full disk, a lack of descriptors and an externally changed file are not fatal, but
-    /// a failed sync is.
+    /// fatal. A failed sync is fatal. A full disk, a lack of file descriptors or a file changed by
+    /// another process is not.
     pub(crate) fn failure(&self, action: &'static str, path: &Path, error: io::Error) -> LogError {
         let error = match action {
             // Fatal even on `ENOSPC`: the kernel drops the pages that it could not write back.
@@ -279,8 +280,8 @@ impl DirectoryState {
         error
     }
 
-    /// Downgrades an I/O error to `Unusable` if a partition's file is missing or inaccessible but
-    /// the log directory itself is intact.
+    /// Converts an I/O error to `LogError::Unusable`, which affects only one partition, if that
+    /// partition's file is missing or inaccessible but the log directory is intact.
     fn isolate_file_error(&self, error: LogError) -> LogError {
         let LogError::Io { action, path, source } = error else { return error };
         let is_changed = matches!(
@@ -344,7 +345,8 @@ impl DirectoryState {
         Ok(Some(file))
     }
 
-    /// Closes the cached files of the log with ID `log` for whose file names `gone` returns true.
+    /// Closes some cached segment files of the log with ID `log`: those for whose file name the
+    /// predicate `gone` returns true.
     pub(crate) fn forget(&self, log: u64, gone: impl Fn(&str) -> bool) {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         cache.retain(|(key, _)| key.log != log || !gone(&key.name));

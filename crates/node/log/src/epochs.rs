@@ -8,8 +8,8 @@ use keld_types::{LeaderEpoch, Offset};
 /// Result of looking up the end offset of a leader epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEndOffset {
-    /// The largest known epoch not above the requested one, or the requested epoch if it is older
-    /// than every known epoch.
+    /// The leader epoch whose end offset was found: the largest epoch in the log that is not above
+    /// the requested one. If the log has only newer epochs, this is the requested epoch.
     pub leader_epoch: LeaderEpoch,
     /// The offset after the last record of `leader_epoch`.
     pub end_offset: Offset,
@@ -44,7 +44,8 @@ impl LeaderEpochCache {
         self.entries.first().copied()
     }
 
-    /// The newest epoch that began before `start`, if it is newer than `epoch`.
+    /// Returns the newest leader epoch that began before the offset `start`, provided that it is
+    /// newer than `epoch`.
     pub(crate) fn newer_before(&self, epoch: LeaderEpoch, start: Offset) -> Option<LeaderEpoch> {
         let before = self.entries.iter().rev().find(|(_, at)| *at < start);
         before.map(|(known, _)| *known).filter(|known| epoch.get() >= 0 && *known > epoch)
@@ -69,7 +70,8 @@ impl LeaderEpochCache {
         true
     }
 
-    /// Removes epochs that start at or after `end`.
+    /// Removes from the leader epoch cache the epochs that start at or after the offset `end`.
+    /// Returns whether the cache changed.
     pub(crate) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let kept = self.entries.partition_point(|(_, start)| *start < end);
         let changed = kept < self.entries.len();

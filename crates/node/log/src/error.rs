@@ -12,7 +12,7 @@ pub enum LogError {
     /// partitions offline. There is no retry: the disk's content is unknown after a failed sync.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// The operation that failed.
+        /// The file operation that failed, such as `open` or `read`.
         action: &'static str,
         /// The affected file or directory.
         path: PathBuf,
@@ -23,7 +23,7 @@ pub enum LogError {
     /// healthy. Only this partition is affected, and operations that do not need the file continue.
     #[error("cannot {action} {}: {source}", path.display())]
     Unusable {
-        /// The operation that failed.
+        /// The file operation that failed, such as `open` or `read`.
         action: &'static str,
         /// The affected file or directory.
         path: PathBuf,
@@ -43,7 +43,7 @@ pub enum LogError {
          writes", path.display()
     )]
     Full {
-        /// The log directory.
+        /// The path of the log directory that is low on disk space.
         path: PathBuf,
         /// Usable bytes left on the volume.
         usable_bytes: u64,
@@ -54,7 +54,7 @@ pub enum LogError {
     /// available.
     #[error("cannot {action} {}: too many open files", path.display())]
     NoDescriptor {
-        /// The operation that failed.
+        /// The file operation that failed for lack of a file descriptor.
         action: &'static str,
         /// The affected file or directory.
         path: PathBuf,
@@ -62,7 +62,7 @@ pub enum LogError {
     /// The log directory is offline because of an earlier failure.
     #[error("log directory {} is offline after an earlier failure", path.display())]
     Offline {
-        /// The log directory.
+        /// The path of the log directory that is offline.
         path: PathBuf,
     },
     /// The directory is already locked, by this process or another.
@@ -70,7 +70,7 @@ pub enum LogError {
         "log directory {} is locked: another process or thread is using it", path.display()
     )]
     Locked {
-        /// The log directory.
+        /// The path of the log directory that is already locked.
         path: PathBuf,
     },
     /// A file in the log directory has invalid content.
@@ -78,14 +78,14 @@ pub enum LogError {
     InvalidFile {
         /// The path of the file with invalid content.
         path: PathBuf,
-        /// Why the content is invalid.
+        /// Why the file's content is invalid.
         reason: String,
     },
     /// A non-blocking read ([`PartitionLog::read_now`](crate::PartitionLog::read_now)) missed the
     /// page cache.
     #[error("cannot {action} {} without waiting: {spot}", path.display())]
     Cold {
-        /// The operation that failed.
+        /// The file operation that would have had to wait for the disk.
         action: &'static str,
         /// The affected file.
         path: PathBuf,
@@ -99,11 +99,11 @@ pub enum LogError {
         path: PathBuf,
         /// The byte position in the segment file at which no valid batch was found.
         position: u64,
-        /// Why the bytes are invalid.
+        /// Why the bytes in the segment file are not a valid record batch.
         reason: String,
     },
-    /// Durable data in the log is corrupt. The bytes are kept, but the range is not served and
-    /// appends are rejected until an operator or replication repairs it.
+    /// Records that were already synced to disk are corrupt. The log keeps their bytes but does not
+    /// serve that offset range. It rejects appends until an operator or replication repairs it.
     #[error("{partition} is corrupt from offset {from} to {to}: those records are not served")]
     Damaged {
         /// The partition whose log is damaged.
@@ -122,8 +122,8 @@ pub enum LogError {
         offset: Offset,
         /// The log start offset.
         start: Offset,
-        /// The log end offset, or a lower limit that applies to the request, such as the high
-        /// watermark.
+        /// The upper end of the valid offset range: the log end offset, or a smaller bound that
+        /// applies to the request, such as the high watermark.
         end: Offset,
     },
     /// A leader epoch would start after records of a newer epoch, so its leader is stale.
@@ -136,9 +136,10 @@ pub enum LogError {
         partition: TopicPartition,
         /// The leader epoch that was rejected as stale.
         epoch: LeaderEpoch,
-        /// The offset at which the epoch would start.
+        /// The offset at which the rejected leader epoch would have started.
         start: Offset,
-        /// The newest epoch with records before `start`.
+        /// The newest leader epoch that has records before the offset at which the rejected epoch
+        /// would have started.
         newest: LeaderEpoch,
     },
     /// The partition directory belongs to a different topic with the same name: the topic IDs
@@ -204,8 +205,8 @@ impl LogError {
         matches!(self, Self::Unusable { source, .. } if missing.contains(&source.kind()))
     }
 
-    /// Whether a modification of the log's files failed halfway. The log is then unusable, although
-    /// its log directory stays online.
+    /// Whether this error means that a change to a partition's files failed halfway. That
+    /// partition's log is then unusable, although its log directory stays online.
     pub(crate) fn breaks_log(&self) -> bool {
         let harmless = ["open", "read", "stat", "list"];
         matches!(self, Self::Unusable { action, .. } if !harmless.contains(action))
@@ -231,7 +232,7 @@ pub enum AppendError {
     LargerThanSegment {
         /// The partition that rejected the append.
         partition: TopicPartition,
-        /// Size of the append in bytes.
+        /// The size in bytes of the record batches that were rejected as too large.
         size: usize,
         /// The maximum segment size in bytes, from the topic's `segment.bytes`.
         segment_bytes: u64,
@@ -296,12 +297,13 @@ pub enum AppendError {
     UnexpectedOffset {
         /// The partition that rejected the append.
         partition: TopicPartition,
-        /// First offset of the append.
+        /// The first offset of the record batches that were rejected.
         first: Offset,
-        /// The lowest acceptable offset.
+        /// The lowest offset at which the log would have accepted the rejected batch.
         next: Offset,
     },
-    /// A replicated batch has a bad frame, checksum or epoch.
+    /// A batch replicated from the leader has invalid framing, a wrong checksum or an invalid
+    /// leader epoch.
     #[error("record is corrupt in append to {partition}: {reason}")]
     Corrupt {
         /// The partition that rejected the append.

@@ -20,7 +20,8 @@ pub(crate) struct ErrorReportingFile {
     pub(crate) location: FileLocation,
 }
 
-/// The location of a file. A segment's path is built only when an error needs it.
+/// Identifies a log file for error messages. For a segment, the full path is built only when an
+/// error occurs.
 #[derive(Debug)]
 pub(crate) enum FileLocation {
     /// A file identified by its full path.

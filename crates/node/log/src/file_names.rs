@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// Maximum file name length on common file systems.
 const NAME_LENGTH_MAX: usize = 255;
-/// Digits of a base offset in a file name.
+/// The number of digits to which the base offset in a segment's file name is padded with zeros.
 const OFFSET_DIGITS: usize = 20;
 
 /// The name of a log directory's lock file. The constants after it name the directory's other
@@ -89,7 +89,8 @@ pub(crate) fn parse_directory_name(name: &str) -> Option<(TopicPartition, Direct
     Some((TopicPartition::new(topic, PartitionIndex::new(partition)), kind))
 }
 
-/// The types of file that are named after an offset.
+/// The types of file in a partition directory whose names are an offset, such as a segment's `.log`
+/// and `.index` files.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum SegmentFile {
     /// The `.log` file, which holds the record batches.
@@ -105,8 +106,8 @@ pub(crate) enum SegmentFile {
 }
 
 impl SegmentFile {
-    /// The files deleted with a segment. The `.log` comes first, so a crash can leave an orphaned
-    /// index but never a `.log` without its indexes.
+    /// The types of file that are deleted together with a segment, in deletion order. The `.log`
+    /// comes first, so a crash can leave an orphaned index but never a `.log` without its indexes.
     pub(crate) const OF_SEGMENT: [Self; 4] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex];
 
@@ -136,9 +137,11 @@ impl SegmentFile {
 pub(crate) enum FileMark {
     /// No suffix: the segment file is in normal use.
     None,
-    /// Compaction output that is not yet committed.
+    /// The `.cleaned` suffix: the segment file is compaction output that is not yet complete and
+    /// committed.
     Cleaned,
-    /// Committed compaction output, which replaces the segments it covers.
+    /// The `.swap` suffix: the segment file is committed compaction output, which replaces the old
+    /// segments in its offset range.
     Swap,
     /// The `.deleted` suffix: the segment file is waiting to be removed.
     Deleted,

@@ -29,7 +29,7 @@ pub(crate) struct FreeSpace {
     allowance: AtomicI64,
     /// Whether the volume has less free space than appends are required to leave.
     is_full: AtomicBool,
-    /// Size of the largest write that failed with `ENOSPC`, or 0 if writes succeed.
+    /// The size in bytes of the largest write that failed with `ENOSPC`, or 0 if writes succeed.
     refused_bytes: AtomicU64,
 }
 
@@ -43,8 +43,9 @@ pub(crate) struct SpaceShortage {
 }
 
 impl FreeSpace {
-    /// Checks that appending `bytes` leaves `reserve` bytes free. `ask` queries the free space. If
-    /// the query fails, the append is allowed and reports any error itself.
+    /// Checks that appending `bytes` leaves at least `reserve` bytes of disk space free. The
+    /// callback `ask` returns the disk's free space. If it fails, the append is allowed, and the
+    /// write itself reports any error.
     pub(crate) fn take(
         &self,
         dir: &Path,
@@ -95,8 +96,8 @@ impl FreeSpace {
         }
     }
 
-    /// Records a successful write of `bytes` that was not checked against the free space reserve.
-    /// If it is as large as every write that failed with `ENOSPC`, those failures are cleared.
+    /// Records that a write of `bytes` succeeded without a prior free space check. If no larger
+    /// write has failed with `ENOSPC`, the earlier `ENOSPC` failures are forgotten.
     pub(crate) fn note_written(&self, dir: &Path, bytes: u64) {
         let refused = self.refused_bytes.load(Ordering::Relaxed);
         if refused > 0 && bytes >= refused {

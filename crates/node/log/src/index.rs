@@ -13,12 +13,12 @@
 use keld_env::File;
 use std::io;
 
-/// Chunk size for reading and writing an index file.
+/// The number of bytes of a segment's index file that are read or written at a time.
 const WRITE_BYTES: usize = 64 << 10;
 
 /// One entry of an index file.
 pub(crate) trait IndexEntry: Copy {
-    /// Encoded size in bytes.
+    /// The size in bytes of one encoded entry in the index file.
     const SIZE: usize;
     /// Decodes an index entry from exactly `SIZE` bytes. Shorter input reads as zero.
     fn decode(bytes: &[u8]) -> Self;
@@ -90,8 +90,8 @@ pub(crate) enum Index<E> {
     File,
 }
 
-/// Returns the last index entry for which `below` returns true. In a valid index, all such entries
-/// must come before all others.
+/// Returns the last segment index entry for which the predicate `below` returns true. `entries`
+/// must be sorted so that all such entries come first, as they are in a valid index.
 pub(crate) fn last_where<E: IndexEntry>(entries: &[E], below: impl Fn(&E) -> bool) -> Option<E> {
     entries.partition_point(below).checked_sub(1).and_then(|index| entries.get(index)).copied()
 }

@@ -71,7 +71,7 @@ struct DamageLocation {
     /// Base offset of the segment.
     base: Offset,
     range: DamagedRange,
-    /// Position of the first corrupt byte.
+    /// The byte position in the segment file at which the corrupt data starts.
     start: u64,
     /// Position of the next valid batch in the segment, if any.
     end: Option<u64>,
@@ -112,13 +112,14 @@ pub struct PartitionLog {
     damage_locations: Vec<DamageLocation>,
     /// Removed segments and files that are pending deletion.
     removed: Arc<Mutex<PendingDeletions>>,
-    /// The number of times the log has been truncated. The result of a flush that started before a
-    /// truncation is invalid after it.
+    /// The number of times the log has been truncated. It is used to detect a flush that started
+    /// before a truncation, whose result is no longer valid.
     truncations: u64,
     preallocation: preallocate::Preallocation,
     compacting: compact::CompactionState,
     failed: bool,
-    /// Whether lookups fail on a page cache miss instead of blocking.
+    /// Whether reads of the log's segment and index files fail on a page cache miss instead of
+    /// blocking on the disk.
     no_wait: bool,
     /// The active segment's transaction index, held open while appending an abort marker.
     txn_index: Option<Arc<dyn File>>,
@@ -215,7 +216,8 @@ impl PartitionLog {
         self.segments.keys().copied()
     }
 
-    /// The corrupt ranges found by recovery. Appends are rejected while any exist.
+    /// The offset ranges in which recovery found the log to be corrupt. The log rejects appends
+    /// while any exist.
     pub fn damaged(&self) -> &[DamagedRange] {
         &self.damaged
     }

@@ -79,7 +79,8 @@ impl MetaProperties {
     }
 }
 
-/// Escapes separators and comment characters as Java does.
+/// Appends `value` to `out`, escaping separators and comment characters as in a Java properties
+/// file.
 fn escape(value: &str, out: &mut String) {
     for c in value.chars() {
         if matches!(c, '=' | ':' | '#' | '!' | '\\') {
@@ -89,7 +90,8 @@ fn escape(value: &str, out: &mut String) {
     }
 }
 
-/// Splits a line at the first unescaped separator and unescapes the key and value.
+/// Splits a line of a Java properties file at the first unescaped separator, and returns the
+/// unescaped key and value.
 fn split(line: &str) -> (String, String) {
     let mut key = String::new();
     let mut chars = line.chars();

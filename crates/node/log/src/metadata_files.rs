@@ -11,7 +11,8 @@ pub(crate) fn encode_partition_metadata(topic_id: TopicId) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// Whether the content is empty or all zeros, as a power loss leaves a file that was never synced.
+/// Whether a file's `content` is empty or all zeros. A power loss can leave a file like that if it
+/// was never synced.
 pub(crate) fn is_lost_write(content: &[u8]) -> bool {
     content.iter().all(|byte| *byte == 0)
 }
@@ -39,8 +40,9 @@ pub(crate) fn decode_partition_metadata(content: &[u8]) -> Result<TopicId, Strin
     Ok(TopicId::new(id))
 }
 
-/// Encodes `.kafka_cleanshutdown`. `manifest` is the length and checksum of the `.keld-manifest`
-/// file, stored in a field that Apache Kafka ignores.
+/// Encodes the content of `.kafka_cleanshutdown`. `manifest` is the length and checksum of
+/// `.keld-manifest`, the file with the logs' saved state. It is stored in a field that Apache Kafka
+/// ignores.
 pub(crate) fn encode_clean_shutdown(broker_epoch: BrokerEpoch, manifest: Option<&str>) -> String {
     let manifest = manifest.map(|fingerprint| format!(",\"keldManifest\":\"{fingerprint}\""));
     let manifest = manifest.unwrap_or_default();

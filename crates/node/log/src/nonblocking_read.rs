@@ -10,8 +10,8 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-/// Alignment in bytes of the file range that is loaded after a page cache miss, because index
-/// lookups go on to read nearby bytes.
+/// After a page cache miss, the file range to load is widened to multiples of this many bytes,
+/// because index lookups go on to read nearby bytes.
 const BLOCK_BYTES: u64 = 64 << 10;
 
 /// A byte range of a file that is not in the page cache.

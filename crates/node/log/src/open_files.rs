@@ -18,22 +18,24 @@ const OPEN_MIN: usize = 16;
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
     max: usize,
-    /// The file descriptor number from which descriptors count as scarce. The OS assigns the lowest
-    /// free number, so a high number means that few are left.
+    /// The lowest file descriptor number which indicates that the process is running out of
+    /// descriptors. The OS assigns the lowest free number, so a high number means that few are
+    /// left.
     scarce_from: usize,
     /// The cache slots that may hold an open active segment file, in second-chance (CLOCK) eviction
     /// order.
     queue: Mutex<VecDeque<Weak<Slot>>>,
 }
 
-/// A log's evictable handle to its active segment file.
+/// A log's handle to its active segment's open file. The file cache may close the file to free a
+/// descriptor.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveFile(Arc<Slot>);
 
 #[derive(Debug, Default)]
 struct Slot {
     file: Mutex<Option<Arc<dyn File>>>,
-    /// Whether the file was used since the last eviction sweep.
+    /// Whether the open file was used since the cache last considered it for eviction.
     is_used: AtomicBool,
     is_queued: AtomicBool,
 }

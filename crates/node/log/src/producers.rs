@@ -32,7 +32,8 @@ pub struct ProducerInfo {
     pub current_txn_start_offset: Option<Offset>,
 }
 
-/// An open or completed transaction, keyed by its first offset.
+/// An open or completed transaction in one partition. Such values are stored by the transaction's
+/// first offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Txn {
     producer_id: ProducerId,
@@ -110,8 +111,9 @@ impl Producers {
         }
     }
 
-    /// The last stable offset once `completed` ends: the first offset of the oldest open
-    /// transaction of another producer, or else the offset after the marker.
+    /// Returns the partition's last stable offset after the transaction `completed` ends. This is
+    /// the first offset of the oldest open transaction of any other producer. If there is none, it
+    /// is the offset after `completed`'s marker.
     pub(crate) fn last_stable_offset(&self, completed: &CompletedTxn) -> Offset {
         self.ongoing
             .iter()
@@ -128,7 +130,8 @@ impl Producers {
         }
     }
 
-    /// The first offset of a transaction that is open or whose marker is not yet committed.
+    /// Returns the first offset of the oldest unfinished transaction, if any. A transaction is
+    /// unfinished until the high watermark has passed its marker.
     pub(crate) fn first_unstable_offset(&self) -> Option<Offset> {
         let first = |txns: &BTreeMap<Offset, Txn>| txns.first_key_value().map(|(first, _)| *first);
         match (first(&self.ongoing), first(&self.unreplicated)) {

@@ -21,7 +21,8 @@ pub(crate) struct Segment {
     pub(crate) size: u64,
     pub(crate) offsets: Index<OffsetEntry>,
     pub(crate) times: Index<TimeEntry>,
-    /// Whether this process built the indexes from the batches, so they need no verification.
+    /// Whether this process built the segment's indexes from its record batches, rather than
+    /// loading them from disk. Such indexes need no verification.
     pub(crate) is_index_built: bool,
     /// The segment's largest record timestamp, or `None` until it is first needed.
     pub(crate) max_timestamp: Option<MaxTimestamp>,
@@ -33,12 +34,13 @@ pub(crate) struct Segment {
     pub(crate) jitter_ms: i64,
     /// Whether `.txnindex` is known not to exist. False if not checked yet.
     pub(crate) has_no_txn_index: bool,
-    /// Whether `.index` and `.timeindex` are known not to exist, because they were removed when the
-    /// segment was created or the manifest lists none. False if not checked yet.
+    /// Whether the segment is known to have no `.index` and `.timeindex` files, from its creation
+    /// or from the state saved at a clean shutdown. `false` if that has not been checked yet.
     pub(crate) has_no_index_files: bool,
     /// Bytes appended to the segment since its last index entry was added.
     pub(crate) bytes_since_entry: u64,
-    /// Cached position for the next sequential read.
+    /// The cached offset and file position at which the next sequential read of the segment is
+    /// expected to start.
     pub(crate) next_read: Option<NextRead>,
 }
 
@@ -49,7 +51,8 @@ pub(crate) struct NextRead {
     pub(crate) position: u64,
 }
 
-/// The size, last offset and timestamp of an append, used to decide whether to roll.
+/// The size, last offset and timestamp of the batches about to be appended, used to decide whether
+/// to roll a new segment first.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingAppend {
     pub(crate) bytes: u64,
@@ -144,7 +147,8 @@ impl Segment {
             || matches!(&self.times, Index::Memory(entries) if full(entries.len(), times_max))
     }
 
-    /// Accounts for an appended batch, adding index entries when the index interval has passed.
+    /// Updates the segment's size and largest timestamp for an appended batch. Adds index entries
+    /// if more than `index.interval.bytes` have been appended since the last ones.
     pub(crate) fn push(&mut self, header: &BatchHeader, config: &LogConfig) {
         if self.size == 0 {
             self.first_timestamp = Some(header.max_timestamp);

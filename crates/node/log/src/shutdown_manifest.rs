@@ -38,7 +38,8 @@ pub(crate) const BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of producers that a log may have for its state to be saved in the clean shutdown
 /// manifest. A log with more is loaded from its files.
 pub(crate) const PRODUCERS_MAX: usize = 1024;
-/// The value that the manifest file stores for an unknown timestamp.
+/// The value that stands for an unknown timestamp in the file that saves the logs' state at a clean
+/// shutdown.
 const UNKNOWN: i64 = i64::MIN;
 
 /// The state of a segment at a clean shutdown.
@@ -69,7 +70,8 @@ pub(crate) struct LogEntry {
 /// The state of a log directory's logs, by partition.
 pub(crate) type Manifest = BTreeMap<TopicPartition, LogEntry>;
 
-/// Returns the fingerprint of an encoded manifest file: its length and checksum.
+/// Returns the length and checksum of an encoded manifest, the file that saves the logs' state at a
+/// clean shutdown, as one string.
 pub(crate) fn fingerprint(bytes: &[u8]) -> String {
     format!("{:x}-{:08x}", bytes.len(), keld_record::crc32c(bytes))
 }
@@ -117,7 +119,8 @@ impl Writer {
         self.0.extend_from_slice(bytes);
     }
 
-    /// Writes a list length. No list comes close to `u32::MAX`.
+    /// Writes the number of elements of a list as a `u32`. No encoded list comes close to
+    /// `u32::MAX`.
     fn count(&mut self, count: usize) {
         self.put(&u32::try_from(count).unwrap_or(u32::MAX).to_be_bytes());
     }

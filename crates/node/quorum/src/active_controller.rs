@@ -32,8 +32,8 @@ pub enum ActiveController {
 }
 
 impl ActiveController {
-    /// Whether `self` and `other` describe the same active controller, so that watchers need no
-    /// notification.
+    /// Whether `self` and `other` describe the same active controller. If they do, tasks that watch
+    /// for controller changes need not be notified.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Unknown, Self::Unknown) => true,

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 /// -4 and so on.
 const FIRST_BOOTSTRAP: i32 = -2;
 
-/// Maximum number of cached addresses, since voters and leaders change over time.
+/// Maximum number of quorum node addresses that are cached. A limit is needed because voters and
+/// leaders change over time.
 const ADDRESSES_MAX: usize = 1000;
 
 /// Addresses of and connections to the quorum's nodes, by node ID.
@@ -22,9 +23,9 @@ pub(crate) struct Addresses {
     listener: Option<String>,
     known: BTreeMap<BrokerId, Address>,
     peers: BTreeMap<Address, Peer>,
-    /// Connections for controller requests, separate from those for Raft requests. A controller
-    /// response waits for a commit, and the Raft fetches that the commit needs must not queue
-    /// behind it.
+    /// The connections used for requests to the active controller, by address. They are separate
+    /// from the Raft connections, because a controller response waits for a commit, and the Raft
+    /// fetches needed for that commit must not queue behind it.
     controllers: BTreeMap<Address, Peer>,
 }
 

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 /// Maximum size of `bootstrap.checkpoint`.
 const BOOTSTRAP_BYTES_MAX: u64 = 64 << 20;
 
-/// An encoded batch that is about to be appended.
+/// An encoded batch of metadata records that is about to be appended to the metadata log.
 struct EncodedBatch {
     bytes: Bytes,
     summary: BatchSummary,
@@ -29,8 +29,8 @@ struct EncodedBatch {
 }
 
 impl Core {
-    /// Runs the controller `commands` in order against the metadata state, including uncommitted
-    /// changes, and appends the resulting records to the metadata log.
+    /// Executes controller `commands` in order, and appends the resulting records to the metadata
+    /// log. Each command sees the metadata with all earlier changes, including uncommitted ones.
     pub(crate) fn decide_all(
         &mut self,
         commands: Vec<(Command, Option<oneshot::Sender<Reply>>)>,
@@ -159,8 +159,8 @@ impl Core {
         batches.collect()
     }
 
-    /// Builds the control batch that turns a static quorum into a dynamic one, whose voters are in
-    /// the log.
+    /// Builds the control batch that upgrades `kraft.version`. It turns a quorum with statically
+    /// configured voters into a dynamic one, whose voters are stored in the metadata log.
     fn raise_kraft_version(
         &mut self,
         version: i16,

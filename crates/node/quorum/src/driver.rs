@@ -20,8 +20,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Maximum number of controller commands, and separately of events, in one iteration of the quorum
-/// driver's loop. The commands of an iteration share one fsync.
+/// The quorum's event loop handles at most this many controller commands, and this many other
+/// events, per iteration. The commands of an iteration share one fsync.
 const TURN_INPUTS_MAX: usize = 256;
 
 /// Capacity of the queue that delivers committed metadata changes to the node. The quorum driver
@@ -31,16 +31,17 @@ const PUBLICATIONS_MAX: usize = 256;
 /// How long a stopping leader waits for the other voters to acknowledge its resignation.
 const RESIGN_GRACE: Duration = Duration::from_millis(500);
 
-/// Committed metadata changes for the node to apply, with the replies to send afterwards.
+/// A set of committed metadata changes for the node to apply, with the controller replies to send
+/// once they are applied.
 #[derive(Debug)]
 pub struct Publication {
     /// The metadata changes, in log order.
     pub deltas: Vec<LoadedDelta>,
-    /// The time as of which the node has all committed metadata, once it has applied these changes.
-    /// `None` if that is not known.
+    /// Once the node has applied these metadata changes, it has everything that the quorum had
+    /// committed by this time. `None` if no such time is known.
     pub complete_as_of: Option<Monotonic>,
-    /// Whether this node is the active controller. If so, applying these changes gives it
-    /// everything that earlier leaders committed, although it may never have fetched from a leader.
+    /// Whether this node is the active controller. If so, it has all metadata that earlier leaders
+    /// committed once it applies these changes, even if it never fetched from a leader.
     pub is_active_controller: bool,
     released: Vec<(oneshot::Sender<Reply>, Reply)>,
 }
@@ -61,7 +62,7 @@ impl Publication {
 /// the quorum stops.
 pub type Publications = mpsc::Receiver<Publication>;
 
-/// A quorum whose log is loaded but whose driver has not started.
+/// A metadata quorum node that has loaded its log from disk but has not started its event loop yet.
 #[derive(Debug)]
 pub struct OpenQuorum {
     env: Env,
@@ -71,8 +72,9 @@ pub struct OpenQuorum {
 }
 
 impl QuorumHandle {
-    /// Loads the metadata log in `directory`. A sole voter is the leader when this returns. Any
-    /// other node joins the quorum once the driver runs. Can be called only once.
+    /// Loads the metadata log in `directory`. If this node is the quorum's only voter, it is the
+    /// leader when this returns. Any other node joins the quorum once its event loop is started.
+    /// Can be called only once.
     pub async fn open(
         &self,
         env: &Env,
@@ -130,8 +132,8 @@ struct Driver {
     inbox: Inbox,
     publications: mpsc::Sender<Publication>,
     identity: Arc<ClientContext>,
-    /// The `complete_as_of` and `is_active_controller` values of the last `Publication` that was
-    /// sent to the node.
+    /// The `complete_as_of` time and `is_active_controller` flag that were last sent to the node
+    /// together with committed metadata changes.
     published_progress: (Option<Monotonic>, bool),
 }
 

@@ -37,7 +37,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A reply that is held back until all offsets before `committed` are committed.
+/// A reply to a controller command that is held back until the metadata log's high watermark
+/// reaches the offset `committed`.
 #[derive(Debug)]
 struct HeldReply {
     committed: Offset,
@@ -55,8 +56,8 @@ pub(crate) struct TurnOutput {
     pub(crate) deltas: Vec<LoadedDelta>,
     /// Raft requests to send to other nodes.
     pub(crate) sends: Vec<Outgoing>,
-    /// The time as of which, according to the leader, this node has all committed metadata. `None`
-    /// until a leader has confirmed that.
+    /// The latest time at which this node is known to have had all committed metadata. `None` until
+    /// a quorum leader has confirmed such a time.
     pub(crate) complete_as_of: Option<Monotonic>,
     pub(crate) is_active_controller: bool,
 }
@@ -71,7 +72,8 @@ pub(crate) struct Outgoing {
     pub(crate) request: Request,
 }
 
-/// The last snapshot, its time, and the log bytes appended since.
+/// The ID and time of the last metadata snapshot, and the bytes appended to the metadata log since.
+/// They determine when the next snapshot is due.
 #[derive(Debug)]
 pub(crate) struct SnapshotProgress {
     pub(crate) last: Option<SnapshotId>,
@@ -98,7 +100,8 @@ pub(crate) struct Core {
     /// The epoch in which this node is the active controller, if it is.
     pub(crate) active: Option<LeaderEpoch>,
     held: VecDeque<HeldReply>,
-    /// Inbound Raft requests that await a response, each with its response size limit.
+    /// The Raft requests from other nodes that this node has not answered yet, each with its reply
+    /// channel and its response size limit in bytes.
     pub(crate) asked: BTreeMap<RequestId, (oneshot::Sender<ServedResponse>, usize)>,
     pub(crate) next_request_id: u64,
     /// The record batches or snapshot chunk of the Raft response that is being processed.
@@ -223,7 +226,8 @@ impl Core {
         &self.identity
     }
 
-    /// When the Raft state machine next needs a tick.
+    /// Returns the time at which the Raft state machine next needs an `Input::Tick` to handle its
+    /// timeouts.
     pub(crate) fn deadline(&self) -> Millis {
         self.raft.deadline()
     }
@@ -297,9 +301,9 @@ impl Core {
         }
     }
 
-    /// Returns the waiting replies to controller commands whose records are now committed. A node
-    /// that is no longer the active controller fails the remaining replies with `NOT_CONTROLLER`,
-    /// because it cannot know their outcome.
+    /// Returns the held replies to controller commands whose records are now committed. If this
+    /// node is no longer the active controller, it also fails all other held replies with
+    /// `NOT_CONTROLLER`, because it cannot know their outcome.
     fn release(&mut self) -> Vec<(oneshot::Sender<Reply>, Reply)> {
         let committed = self.raft.high_watermark().unwrap_or(Offset::ZERO);
         let refusal = self.active.is_none().then(|| self.not_controller());
@@ -314,8 +318,9 @@ impl Core {
         released
     }
 
-    /// Syncs the log if needed, then activates or deactivates the controller to match the Raft
-    /// state.
+    /// Syncs the metadata log if needed, then activates or deactivates this node's controller. The
+    /// controller is active while the node is the Raft leader and has committed a record in its own
+    /// epoch.
     fn settle(&mut self, now_ms: i64) -> Result<(), QuorumError> {
         if self.log.durable_offset() < self.log.log_end_offset() {
             self.flush(now_ms)?;
@@ -338,8 +343,8 @@ impl Core {
         self.settle_voter_change()
     }
 
-    /// Tells the Raft state machine about the voter sets that this node has appended to the log and
-    /// that the earlier history `before` lacks.
+    /// Tells the Raft state machine about the voter set changes that this node has just appended to
+    /// the metadata log. `before` is the history of voter sets before that append.
     pub(crate) fn report_voters(
         &mut self,
         before: &VoterHistory,
@@ -499,7 +504,8 @@ impl Core {
         Ok(())
     }
 
-    /// Time until periodic work is due: a snapshot, an idle record or a controller tick.
+    /// Milliseconds until the quorum's next periodic task is due: writing a metadata snapshot,
+    /// appending a `NoOpRecord` or running the controller's timers.
     pub(crate) fn due_in_ms(&self, now_ms: i64) -> u64 {
         let snapshot = self.snapshot_due_in_ms(now_ms);
         if self.active.is_none() {

@@ -15,7 +15,7 @@ pub enum QuorumError {
     /// A file in the metadata directory cannot be read or written.
     #[error("cannot {action} {}: {source}", path.display())]
     File {
-        /// The operation that failed.
+        /// The file operation that failed, such as `read`.
         action: &'static str,
         /// The file's path.
         path: PathBuf,
@@ -27,7 +27,7 @@ pub enum QuorumError {
     Content {
         /// The file's path.
         path: PathBuf,
-        /// The parse error.
+        /// Why the quorum's state file could not be parsed.
         reason: String,
     },
     /// A metadata log operation failed.
@@ -42,9 +42,9 @@ pub enum QuorumError {
     /// The metadata log contains an invalid batch.
     #[error("metadata log at offset {offset}: {reason}")]
     Batch {
-        /// The batch's offset.
+        /// The offset of the invalid batch in the metadata log.
         offset: Offset,
-        /// The parse error.
+        /// Why the batch in the metadata log could not be parsed.
         reason: String,
     },
     /// A metadata record cannot be encoded.
@@ -61,7 +61,7 @@ pub enum QuorumError {
     Snapshot {
         /// The snapshot's path.
         path: PathBuf,
-        /// The parse error.
+        /// The error that occurred while reading the metadata snapshot.
         source: SnapshotReadError,
     },
     /// There is a gap between the newest snapshot and the start of the log.
@@ -71,7 +71,7 @@ pub enum QuorumError {
     Gap {
         /// The log start offset.
         log_start: Offset,
-        /// The snapshot's end offset.
+        /// The end offset of the newest metadata snapshot.
         end: Offset,
     },
     /// A range in the middle of the log is corrupt.
@@ -79,7 +79,7 @@ pub enum QuorumError {
         "the metadata log is corrupt from offset {from} to {to}; it is not truncated automatically"
     )]
     Damaged {
-        /// First corrupt offset.
+        /// The first offset of the corrupt range in the metadata log.
         from: Offset,
         /// First valid offset after the corruption.
         to: Offset,
@@ -87,13 +87,15 @@ pub enum QuorumError {
     /// Loading the metadata log was cancelled because the node is stopping.
     #[error("the node stopped while loading its metadata")]
     Stopped,
-    /// Neither voters nor other bootstrap servers are known.
+    /// The node cannot find the quorum, because it knows no voters and no bootstrap servers other
+    /// than itself.
     #[error(
         "no voters are known: format the directory with --standalone, or set \
          controller.quorum.voters"
     )]
     NoVoters,
-    /// The only voter has this node's ID but a different directory ID.
+    /// The quorum's only voter has this node's ID but a different metadata directory ID, so this
+    /// node cannot act as that voter.
     #[error("{0}")]
     NotTheVoter(String),
 }

@@ -9,7 +9,8 @@ use keld_types::{BrokerId, Offset};
 use keld_wire::quorum_records::voters_record::Voter;
 use tokio::sync::oneshot;
 
-/// An input to the quorum driver other than a controller command.
+/// An input to the metadata quorum's event loop, such as a Raft request or response. Controller
+/// commands arrive separately.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// A Raft request from another node.
@@ -21,7 +22,7 @@ pub(crate) enum Event {
         /// The ID that the Raft state machine gave the request that was answered.
         request_id: RequestId,
         answer: PeerResponse,
-        /// Node addresses included in the response.
+        /// The IDs and network addresses of the quorum nodes that the Raft response mentions.
         located: Vec<(BrokerId, Address)>,
     },
     /// One of this node's Raft requests failed.
@@ -30,7 +31,8 @@ pub(crate) enum Event {
         to: BrokerId,
         /// The ID that the Raft state machine gave the request that failed.
         request_id: RequestId,
-        /// The connection was refused, so nothing listens at the node's address.
+        /// Whether the request failed because the connection was refused, which means that nothing
+        /// listens at the node's address.
         is_refused: bool,
     },
     /// A request to change the voter set.
@@ -58,7 +60,8 @@ pub(crate) struct InboundRequest {
 pub(crate) struct ServedResponse {
     /// The Raft state machine's response.
     pub(crate) response: Response,
-    /// Record batches or a snapshot chunk.
+    /// The payload of the Raft response: record batches for a Fetch, or a snapshot chunk for a
+    /// FetchSnapshot.
     pub(crate) bytes: Bytes,
     /// The leader's address, if known.
     pub(crate) leader_address: Option<Address>,
@@ -80,7 +83,8 @@ pub(crate) enum PeerResponse {
 #[derive(Debug)]
 pub(crate) struct VoterRequest {
     pub(crate) change: VoterEdit,
-    /// Whether to reply after the change is committed, rather than after it is appended.
+    /// Whether the reply to the voter change request waits until the change is committed, rather
+    /// than only appended to the log.
     pub(crate) when_committed: bool,
     /// The channel on which the quorum driver reports whether the voter change succeeded.
     pub(crate) reply: oneshot::Sender<Result<(), keld_controller::ApiError>>,

@@ -22,7 +22,8 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Formats the node's unformatted directories and prints the same output as `kafka-storage format`.
+/// Initializes those of the node's storage directories that are not formatted yet, and prints the
+/// same output as `kafka-storage format`.
 pub fn format(
     env: &Env,
     config: &NodeConfig,

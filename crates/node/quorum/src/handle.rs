@@ -27,7 +27,8 @@ pub(crate) struct Submission {
     pub(crate) reply: oneshot::Sender<Reply>,
 }
 
-/// The receiving ends of the driver's queues.
+/// The receiving ends of the queues that carry controller commands and Raft events to the quorum's
+/// event loop.
 #[derive(Debug)]
 pub(crate) struct Inbox {
     pub(crate) submissions: mpsc::Receiver<Submission>,
@@ -46,13 +47,15 @@ pub(crate) struct Shared {
     inbox: Mutex<Option<Inbox>>,
     pub(crate) status: ArcSwapOption<QuorumStatus>,
     pub(crate) failure: watch::Sender<Option<String>>,
-    /// Cancelled to stop the driver.
+    /// A token that is cancelled to stop the metadata quorum's event loop.
     pub(crate) stop: CancellationToken,
-    /// `false` while the driver runs, `true` before it starts and after it stops.
+    /// Publishes whether the metadata quorum's event loop is stopped. It is `true` before the loop
+    /// starts and after it ends.
     pub(crate) stopped: watch::Sender<bool>,
     /// The current active controller.
     pub(crate) controller: watch::Sender<ActiveController>,
-    /// The error with which other quorum nodes reject this node, such as a cluster ID mismatch.
+    /// The error with which another quorum node last rejected a request from this node, such as a
+    /// cluster ID mismatch. Cleared when a request is accepted.
     refusal: ArcSwapOption<ApiError>,
 }
 
@@ -132,8 +135,9 @@ impl QuorumHandle {
         self.shared.controller.subscribe()
     }
 
-    /// The error with which the quorum rejects this node. `None` if it never did, or if a request
-    /// has succeeded since.
+    /// Returns the error with which another quorum node last rejected a request from this node,
+    /// such as a cluster ID mismatch. `None` if none was rejected, or if a request has succeeded
+    /// since.
     pub fn refusal(&self) -> Option<Arc<ApiError>> {
         self.shared.refusal.load_full()
     }
@@ -152,7 +156,8 @@ impl QuorumHandle {
         done.await.unwrap_or_else(|_| Err(ApiError::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER)))
     }
 
-    /// Subscribes to the quorum's fatal error. The node must stop once it is set.
+    /// Returns a channel that receives the error message if the metadata quorum fails fatally. The
+    /// node must then stop.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.shared.failure.subscribe()
     }

@@ -14,7 +14,7 @@ use keld_record::batches;
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use std::collections::VecDeque;
 
-/// Bytes of the log to read at a time.
+/// The number of bytes of the metadata log that are read at a time while it is loaded.
 const CHUNK_BYTES: usize = 4 << 20;
 
 /// The metadata state loaded from disk at startup.
@@ -101,8 +101,8 @@ pub(crate) fn load(
     Ok(LoadedState { log, loader, voters, snapshot, pending, bytes_since_snapshot })
 }
 
-/// Returns the newest readable snapshot. A corrupt one is skipped only if an older snapshot and the
-/// log cover the same offsets.
+/// Returns the newest readable metadata snapshot. A corrupt snapshot is skipped only if an older
+/// snapshot and the metadata log together cover its offsets.
 fn newest_usable(
     files: &SnapshotFiles,
     log_start: Offset,
@@ -187,8 +187,8 @@ fn replay(
     Ok(bytes)
 }
 
-/// The log's leader epochs for Raft. A log that starts at a snapshot's end begins with the
-/// snapshot's epoch.
+/// Returns the metadata log's leader epochs with their start offsets, for the Raft state machine.
+/// If the log starts at a snapshot's end, the snapshot's epoch comes first.
 pub(crate) fn epochs(
     log: &PartitionLog,
     snapshot: Option<SnapshotId>,

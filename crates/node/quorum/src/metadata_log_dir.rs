@@ -26,7 +26,8 @@ use std::path::{Path, PathBuf};
 /// Name of the metadata log's directory within a log directory.
 const NAME: &str = "__cluster_metadata-0";
 
-/// Maximum size of the bootstrap snapshot, which holds only the voters.
+/// Size limit in bytes for reading the metadata log's initial snapshot, which holds only the
+/// quorum's voters.
 const VOTERS_BYTES_MAX: u64 = 1 << 20;
 
 /// The metadata log is not where it is expected, and the operator must resolve it.
@@ -53,8 +54,8 @@ pub enum MisplacedMetadata {
     Several {
         /// One of several directories that each contain a metadata log.
         first: PathBuf,
-        /// A second directory with a metadata log, whose end offset is at least that of the log in
-        /// `first`.
+        /// A second directory that contains a metadata log. Its log ends at the same offset as the
+        /// log in the `first` directory, or later.
         other: PathBuf,
     },
     /// There are partitions on disk but no metadata log.
@@ -72,8 +73,8 @@ pub enum MisplacedMetadata {
     },
 }
 
-/// Returns the directory in which to open or create the metadata log. `begins_alone` means that an
-/// empty log would make this node a new single-voter cluster.
+/// Returns the directory in which to open or create the metadata log. `begins_alone` says whether
+/// this node would start a new cluster as its only voter if its metadata log were empty.
 pub fn locate(
     disk: &dyn Disk,
     config: &NodeConfig,

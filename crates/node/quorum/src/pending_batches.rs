@@ -6,7 +6,7 @@ use bytes::Bytes;
 use keld_metadata::{BatchContent, Provenance, VersionedRecord, read_batch};
 use keld_raft::BatchSummary;
 
-/// A batch that is appended but not yet committed.
+/// A batch of metadata records that is appended to the metadata log but not yet committed.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingBatch {
     pub(crate) records: Vec<VersionedRecord>,
@@ -29,7 +29,8 @@ pub(crate) struct IncomingBatch {
     pub(crate) voters: Option<KnownVoters>,
 }
 
-/// Parses a fetched batch and applies its voter control records to `known`.
+/// Parses a batch that was fetched from the quorum leader, and updates `known` with any voter set
+/// changes in it.
 pub(crate) fn read_incoming(
     batch: &keld_record::RecordBatch,
     known: &mut KnownVoters,

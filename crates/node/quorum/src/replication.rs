@@ -107,7 +107,8 @@ impl Core {
         Some(answer)
     }
 
-    /// Appends and syncs the first `summaries.len()` fetched batches.
+    /// Appends batches from the leader's Fetch response to the metadata log and syncs it. Only the
+    /// leading batches that `summaries` lists are appended.
     pub(crate) fn append_incoming(
         &mut self,
         summaries: &[BatchSummary],

@@ -56,13 +56,14 @@ impl ClientContext {
     }
 }
 
-/// How long the leader may delay a fetch, as in Kafka.
+/// Maximum milliseconds that the quorum leader may hold this node's Fetch request while it has no
+/// new records. Kafka uses the same value.
 const FETCH_WAIT_MAX_MS: i32 = 500;
 
 /// The result of a successful Raft RPC.
 pub(crate) struct RpcResult {
     pub(crate) answer: PeerResponse,
-    /// Node addresses included in the response.
+    /// The IDs and network addresses of the quorum nodes that the Raft response mentions.
     pub(crate) located: Vec<(BrokerId, Address)>,
 }
 
@@ -374,7 +375,7 @@ fn check(api: &'static str, code: ErrorCode) -> Result<(), RpcError> {
     if code == ErrorCode::NONE { Ok(()) } else { Err(RpcError::Refused { api, code }) }
 }
 
-/// Extracts the single partition of a response.
+/// Returns the only partition entry of a Raft response. Fails unless the response has exactly one.
 fn only<T, P>(
     topics: Vec<T>,
     partitions: impl FnOnce(T) -> Vec<P>,

@@ -377,7 +377,8 @@ fn key(id: i32, directory: Uuid) -> ReplicaKey {
     ReplicaKey::new(BrokerId::new(id), DirectoryId::new(directory))
 }
 
-/// Extracts the request's single partition, if it is the metadata partition.
+/// Returns the only partition entry of a Raft request, provided that it is for the metadata log's
+/// partition.
 fn only<'a, T, P>(
     topics: &'a [T],
     is_named: impl FnOnce(&T) -> bool,

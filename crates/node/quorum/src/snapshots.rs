@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Maximum size of a snapshot that is read into memory.
 const BYTES_MAX: u64 = 4 << 30;
 
-/// A snapshot with its ID.
+/// The content of a metadata snapshot, with the end offset and epoch that identify it.
 pub(crate) struct StoredSnapshot {
     pub(crate) id: SnapshotId,
     pub(crate) snapshot: Snapshot,

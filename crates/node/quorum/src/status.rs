@@ -28,7 +28,8 @@ pub struct QuorumStatus {
     pub voter_states: Vec<ReplicaStatus>,
     /// Replication progress of each observer, as known to the leader.
     pub observer_states: Vec<ReplicaStatus>,
-    /// Values that are tracked only for metrics.
+    /// This node's quorum counters, such as fetched bytes and commits, which are tracked only for
+    /// metrics.
     pub tally: QuorumMetrics,
 }
 

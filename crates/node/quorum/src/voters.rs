@@ -19,12 +19,13 @@ pub(crate) struct KnownVoters {
     pub(crate) kraft_version: i16,
     /// The voters of a dynamic quorum.
     pub(crate) record: Option<VotersRecord>,
-    /// Whether the voters are in the log, and not only in the bootstrap checkpoint.
+    /// Whether the quorum's voter set is recorded in the metadata log, and not only in the initial
+    /// snapshot that formatting wrote.
     pub(crate) in_log: bool,
 }
 
-/// The history of the quorum's voter set by log offset, so that truncating the log reverts later
-/// changes. It always has at least the initial state.
+/// The history of the quorum's voter set by metadata log offset. It allows voter changes to be
+/// reverted when the log is truncated. It always contains at least the initial voter set.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct VoterHistory {
     before: KnownVoters,
@@ -58,8 +59,8 @@ impl VoterHistory {
         self.in_log.retain(|(offset, _)| *offset < end);
     }
 
-    /// Folds the voter changes before `offset` into the initial state, because that part of the log
-    /// can no longer be truncated.
+    /// Merges the voter changes before `offset` into the history's initial voter set. They never
+    /// need to be reverted, because that part of the log can no longer be truncated.
     pub(crate) fn settle(&mut self, offset: Offset) {
         self.before = self.at(offset).clone();
         self.in_log.retain(|(at, _)| *at >= offset);
@@ -76,8 +77,8 @@ impl VoterHistory {
 }
 
 impl KnownVoters {
-    /// The voters' node and directory IDs. Empty until they are discovered through the bootstrap
-    /// servers.
+    /// Returns the node IDs and directory IDs of the quorum's voters. The set is empty if this node
+    /// must still discover them through the bootstrap servers.
     pub(crate) fn voter_set(&self, config: &NodeConfig) -> VoterSet {
         match &self.record {
             Some(record) if self.kraft_version > 0 => {
@@ -116,8 +117,8 @@ impl KnownVoters {
         Ok(())
     }
 
-    /// The `VotersRecord` to append at the start of an epoch, if the log has none yet or this
-    /// node's endpoints have changed.
+    /// Returns the `VotersRecord` that a new leader must append at the start of its epoch, if any.
+    /// One is needed if the metadata log has none yet, or if this node's endpoints have changed.
     pub(crate) fn record_to_write(
         &self,
         config: &NodeConfig,

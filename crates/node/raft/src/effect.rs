@@ -6,17 +6,19 @@ use crate::message::{EpochReply, FetchReply, Request, Response};
 use crate::quorum::{ReplicaKey, RequestId, VoterSet};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// An event that the driver passes to the Raft state machine.
+/// An event that is passed to the Raft state machine by its driver, the code that performs its
+/// network and disk I/O.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// Time has passed. The driver sends this input at the time that [`crate::RaftNode::deadline`]
-    /// returns.
+    /// Lets the Raft state machine handle its timeouts. The caller must pass this input at the time
+    /// that [`crate::RaftNode::deadline`] returns.
     Tick,
     /// A Raft request arrived from another node.
     Request {
         /// The sending node.
         from: BrokerId,
-        /// The ID that identifies this request in the effect that replies to it.
+        /// An ID for the incoming Raft request. The state machine repeats it in the `Effect` that
+        /// carries the reply.
         request_id: RequestId,
         /// The Raft request that arrived.
         request: Request,
@@ -37,8 +39,9 @@ pub enum Input {
         /// The ID of the request that failed.
         request_id: RequestId,
     },
-    /// The connection was refused, which suggests that the peer process is gone. This is only a
-    /// hint: it may start an election early and has no other effect.
+    /// A Raft request failed because the peer refused the connection, which suggests that its
+    /// process is gone. This is only a hint: it may start an election early and has no other
+    /// effect.
     Refused {
         /// The node that refused the connection.
         to: BrokerId,
@@ -49,7 +52,8 @@ pub enum Input {
     Appended(BatchSummary),
     /// The local log is synced to disk below this offset.
     Flushed(Offset),
-    /// The log was trimmed to this offset, because a snapshot covers everything before it.
+    /// The log start offset has advanced to this offset, because a snapshot covers all earlier
+    /// records.
     LogStartAdvanced(Offset),
     /// The set of snapshots on disk changed.
     Snapshots {
@@ -67,29 +71,31 @@ pub enum Input {
     },
     /// The fetched snapshot was incomplete or corrupt and has been discarded.
     SnapshotRefused(OffsetAndEpoch),
-    /// A record with a new voter set was appended to the log. It takes effect immediately, before
-    /// it is committed. The driver sends this input after the one that reports the record's batch.
+    /// Tells the Raft state machine that a record with a new voter set was appended to the log. The
+    /// set takes effect immediately, before it is committed. This input must follow the one that
+    /// reports the append of the record's batch.
     Voters {
         /// The log offset of the record that holds the new voter set.
         offset: Offset,
         /// The new voter set.
         voters: VoterSet,
     },
-    /// The driver knows the network address of the node with this ID, which need not be a known
-    /// voter.
+    /// Tells the Raft state machine that the network address of the node with this ID is now known.
+    /// The node need not be a known voter.
     Located(BrokerId),
     /// Asks this node to give up its leadership of the quorum.
     Resign,
 }
 
-/// An action that the driver must perform. Effects must be performed in order, each after the
-/// previous ones are complete.
+/// An action, such as sending a request or writing to disk, that the Raft state machine asks its
+/// caller (the driver) to perform. Effects must be performed in order, each after the previous ones
+/// are complete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// The driver must write this election state to disk. It must be durable before the driver
     /// performs the next effect.
     Persist(ElectionState),
-    /// Send a request.
+    /// The caller must send a Raft request to another node.
     Send {
         /// The node to send the request to.
         to: BrokerId,
@@ -98,7 +104,7 @@ pub enum Effect {
         /// The Raft request to send.
         request: Request,
     },
-    /// Answer a request.
+    /// The caller must send the response to another node's Raft request.
     Reply {
         /// The requesting node.
         to: BrokerId,
@@ -107,8 +113,8 @@ pub enum Effect {
         /// The Raft response to send.
         response: Response,
     },
-    /// The driver must answer a Fetch request with `answer`, adding as many of the log's batches in
-    /// the offset range `from..end` as fit.
+    /// The caller must reply to a Raft Fetch request with `answer`. It adds as many of the log's
+    /// batches in the offset range `from..end` as fit in the response.
     ReplyRecords {
         /// The requesting node.
         to: BrokerId,
@@ -116,13 +122,14 @@ pub enum Effect {
         request_id: RequestId,
         /// The Fetch response, to which the driver adds the record batches.
         answer: FetchReply,
-        /// First offset to read.
+        /// The first log offset whose records the Fetch response must contain.
         from: Offset,
         /// The exclusive end offset of the records to read.
         end: Offset,
     },
-    /// Reply with as much of a snapshot as fits, starting at `position`. Reply with
-    /// SNAPSHOT_NOT_FOUND or POSITION_OUT_OF_RANGE if that chunk does not exist.
+    /// The caller must reply to a FetchSnapshot request with as much of the snapshot as fits,
+    /// starting at the byte `position`. If that chunk does not exist, it replies with
+    /// `SNAPSHOT_NOT_FOUND` or `POSITION_OUT_OF_RANGE`.
     ReplySnapshot {
         /// The requesting node.
         to: BrokerId,
@@ -135,8 +142,8 @@ pub enum Effect {
         /// The byte position in the snapshot at which the chunk to send starts.
         position: u64,
     },
-    /// Write the snapshot chunk from the FetchSnapshot response `request_id`. Position 0 starts a
-    /// new file.
+    /// The caller must write to disk the snapshot chunk that arrived in the FetchSnapshot response
+    /// for `request_id`. A chunk at position 0 starts a new file.
     WriteSnapshot {
         /// The request ID of the FetchSnapshot response that carries the chunk's bytes.
         request_id: RequestId,
@@ -145,11 +152,12 @@ pub enum Effect {
         /// The byte position in the snapshot file at which to write the chunk.
         position: u64,
     },
-    /// The snapshot is fully fetched. Verify and sync it, restart the log at its end, and report
-    /// [`Input::SnapshotInstalled`] or [`Input::SnapshotRefused`].
+    /// This snapshot has been fetched completely. The caller must verify and sync it, restart the
+    /// log at the snapshot's end offset, and report [`Input::SnapshotInstalled`] or
+    /// [`Input::SnapshotRefused`].
     InstallSnapshot(OffsetAndEpoch),
-    /// This node leads: append the LeaderChange control batch, report [`Input::Appended`], flush,
-    /// and report [`Input::Flushed`].
+    /// This node has become the Raft leader. The caller must append a LeaderChange control batch
+    /// and report [`Input::Appended`], then flush the log and report [`Input::Flushed`].
     AppendLeaderChange {
         /// The epoch in which this node became the leader.
         epoch: LeaderEpoch,
@@ -163,12 +171,14 @@ pub enum Effect {
     Append {
         /// The request ID of the Fetch response that carries the batches' bytes.
         request_id: RequestId,
-        /// The batches to append, which are a prefix of those in the response.
+        /// The fetched batches to append to the log. They are the first batches of the Fetch
+        /// response, possibly not all of them.
         batches: Vec<BatchSummary>,
     },
-    /// Truncate the log to this end offset.
+    /// The caller must truncate the Raft log so that it ends at this offset.
     Truncate(Offset),
-    /// Everything before this offset is committed.
+    /// The high watermark has advanced to this offset: all earlier records of the Raft log are
+    /// committed.
     HighWatermark(Offset),
     /// The leader or the epoch changed.
     LeaderChanged {

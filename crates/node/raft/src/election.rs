@@ -3,8 +3,8 @@
 use crate::quorum::ReplicaKey;
 use keld_types::{BrokerId, LeaderEpoch};
 
-/// The durable election state. Invariant: within one epoch, `voted` and `leader` are each set at
-/// most once.
+/// The election state that a Raft node stores on disk: its epoch, its vote and the known leader.
+/// Within one epoch, `voted` and `leader` are each set at most once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ElectionState {
     /// The latest leader epoch that this node knows.

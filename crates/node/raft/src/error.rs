@@ -30,7 +30,8 @@ pub enum RaftError {
         /// The second node that was reported as the leader of the same epoch.
         claimed: BrokerId,
     },
-    /// The driver reported an append or flush that contradicts the known log end.
+    /// The offset reported for an append or flush contradicts the log end offset that the Raft
+    /// state machine knows.
     #[error("the log reports offset {reported}, but it ends at {end}")]
     LogMismatch {
         /// The offset that the driver reported for an append or flush.

@@ -2,8 +2,8 @@
 
 use keld_types::{LeaderEpoch, Offset};
 
-/// A log end offset and the epoch of the record before it. Ordered by epoch first, so the greater
-/// value belongs to the more up-to-date log.
+/// A position in the Raft log: an end offset, and the leader epoch of the last record before it.
+/// Values are ordered by epoch first, so the greater value belongs to the more up-to-date log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetAndEpoch {
     /// The offset after the last record.
@@ -40,8 +40,9 @@ pub struct BatchSummary {
 pub(crate) enum FetchValidation {
     /// The follower's log is a prefix of the leader's.
     Valid,
-    /// The follower's log diverges from the leader's. Holds the largest epoch in the leader's log
-    /// that is not above the follower's last epoch, and that epoch's end offset.
+    /// The follower's log diverges from the leader's. Holds an epoch and its end offset in the
+    /// leader's log, from which the follower determines where to truncate. It is the leader's
+    /// largest epoch that is not above the follower's last epoch.
     Diverging(OffsetAndEpoch),
     /// The follower needs records that now exist only in this snapshot.
     Snapshot(OffsetAndEpoch),
@@ -71,9 +72,9 @@ impl LogView {
         }
     }
 
-    /// Creates the view of a log loaded at startup, which the driver must have flushed. `epochs`
-    /// lists the leader epochs with their start offsets. If the log starts at a snapshot's end, the
-    /// snapshot's epoch comes first.
+    /// Creates the Raft state machine's view of a log that was loaded at startup. The log must
+    /// already be synced to disk. `epochs` lists the leader epochs with their start offsets. If the
+    /// log starts at a snapshot's end, the snapshot's epoch comes first.
     pub fn recovered(
         log_start: Offset,
         end: Offset,

@@ -4,10 +4,10 @@ use crate::log_view::{BatchSummary, OffsetAndEpoch};
 use crate::quorum::ReplicaKey;
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// The error code of a Raft response. The driver maps it to the Kafka code of the same name.
+/// The error code of a Raft response. Each variant maps to the Kafka error code of the same name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RaftCode {
-    /// Success.
+    /// The Raft request succeeded.
     None,
     /// The request's epoch is older than the receiver's.
     FencedLeaderEpoch,
@@ -17,7 +17,7 @@ pub enum RaftCode {
     NotLeaderOrFollower,
     /// The request was addressed to a different replica than the receiver.
     InvalidVoterKey,
-    /// The request's fields are inconsistent.
+    /// The Raft request is invalid because its fields contradict each other.
     InvalidRequest,
     /// The fetch offset is below the leader's log start, and no snapshot replaces it.
     OffsetOutOfRange,
@@ -76,7 +76,8 @@ pub struct EndQuorumEpoch {
     pub leader: BrokerId,
     /// The epoch of the resigning leader.
     pub epoch: LeaderEpoch,
-    /// The other voters, most up-to-date first.
+    /// The voters that the resigning leader prefers as its successor: all other voters, the most
+    /// up-to-date one first.
     pub preferred_successors: Vec<ReplicaKey>,
 }
 
@@ -86,7 +87,7 @@ pub struct EndQuorumEpoch {
 pub struct Fetch {
     /// The fetching replica.
     pub replica: ReplicaKey,
-    /// The epoch the sender knows.
+    /// The current leader epoch, as known to the replica that sends the request.
     pub epoch: LeaderEpoch,
     /// The offset to fetch from. The sender has synced all earlier records to disk.
     pub offset: Offset,
@@ -103,7 +104,7 @@ pub struct Fetch {
 pub struct FetchSnapshot {
     /// The fetching replica.
     pub replica: ReplicaKey,
-    /// The epoch the sender knows.
+    /// The current leader epoch, as known to the replica that sends the request.
     pub epoch: LeaderEpoch,
     /// The end offset and epoch that identify the snapshot to fetch.
     pub snapshot: OffsetAndEpoch,
@@ -153,12 +154,13 @@ pub struct FetchReply {
     pub answer: EpochReply,
     /// The leader's high watermark.
     pub high_watermark: Option<Offset>,
-    /// The fetched batches or, instead of them, the point at which the follower's log diverges or a
-    /// snapshot that the follower must fetch.
+    /// The content of the Raft Fetch response. It is either the fetched batches, the point at which
+    /// the follower's log diverges, or a snapshot that the follower must fetch.
     pub outcome: FetchOutcome,
 }
 
-/// FetchSnapshot response. The driver passes the chunk's bytes separately.
+/// The response to a FetchSnapshot request. It describes one snapshot chunk, whose bytes are passed
+/// separately.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchSnapshotReply {
     /// The error code, and the epoch and leader that the responder knows.
@@ -176,10 +178,12 @@ pub struct FetchSnapshotReply {
 /// The content of a successful Fetch response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FetchOutcome {
-    /// Batches from the fetch offset on, possibly none. The driver passes their bytes separately.
+    /// The Fetch response has zero or more record batches, starting at the fetch offset. This holds
+    /// their offsets and epochs, and their bytes are passed separately.
     Records(Vec<BatchSummary>),
-    /// The follower's log diverges from the leader's. Holds the largest epoch in the leader's log
-    /// that is not above the follower's last epoch, and that epoch's end offset.
+    /// The follower's log diverges from the leader's. Holds an epoch and its end offset in the
+    /// leader's log, from which the follower determines where to truncate. It is the leader's
+    /// largest epoch that is not above the follower's last epoch.
     Diverging(OffsetAndEpoch),
     /// The follower must fetch this snapshot first.
     Snapshot(OffsetAndEpoch),

@@ -49,15 +49,15 @@ pub struct RaftConfig {
     pub retry_backoff_ms: u64,
     /// How long the leader may hold this node's fetch if there is no new data. Kafka uses 500.
     pub fetch_wait_max_ms: u64,
-    /// Whether this node has lost its log. A static quorum cannot distinguish such a node from the
-    /// original voter, so the node neither votes nor stands for election until it has records
-    /// again. Otherwise a majority of such nodes could start an empty log and truncate the other
-    /// nodes' logs.
+    /// Whether this node has lost its log, for example with its disk. If so, it neither votes nor
+    /// stands for election until it has records again, because a static quorum cannot tell it from
+    /// the original voter. Without this rule, a majority of such nodes could start an empty log and
+    /// truncate the other nodes' logs.
     pub has_lost_log: bool,
 }
 
-/// Maximum number of non-voters remembered as reachable. These are leaders whose election this node
-/// did not see.
+/// Maximum number of nodes outside the known voter set that a Raft node remembers as having a known
+/// address. Such nodes are leaders whose election this node did not see.
 const LOCATED_MAX: usize = 1000;
 
 impl RaftConfig {
@@ -95,20 +95,20 @@ pub struct RaftNode {
     log: LogView,
     high_watermark: Option<Offset>,
     connections: BTreeMap<BrokerId, Connection>,
-    /// Peers whose last request timed out, each with the time until which other peers are
-    /// preferred.
+    /// The peers whose last Raft request timed out. Each maps to the time until which this node
+    /// prefers to send requests to other peers.
     unresponsive: BTreeMap<BrokerId, Millis>,
     next_request_id: u64,
     seed: u64,
     announced: Option<(Option<BrokerId>, LeaderEpoch)>,
-    /// The voter set that applied before the log's first voters record. `config.voters` holds the
-    /// latest set.
+    /// The voter set that was in effect before the first voter change recorded in the log. The
+    /// latest voter set is in `config.voters`.
     voters_before: VoterSet,
     voters_in_log: Vec<(Offset, VoterSet)>,
     /// The nodes whose network address the driver knows. They need not be known voters.
     located: BTreeSet<BrokerId>,
-    /// The time at which a fetch was sent and the leader's high watermark from its response. Kept
-    /// until the local high watermark reaches that offset.
+    /// A high watermark that the leader reported and that this node has not reached yet, with the
+    /// send time of the fetch that returned it.
     pending_high_watermark: Option<(Millis, Offset)>,
     complete_as_of: Option<Millis>,
 }
@@ -303,15 +303,14 @@ impl RaftNode {
         self.high_watermark
     }
 
-    /// The latest time as of which this node is known to be up to date: according to its leader,
-    /// everything committed by then is below the local high watermark. `None` until a leader has
-    /// confirmed that. A deposed leader that still believes it leads can wrongly confirm it for at
-    /// most 1.5 fetch timeouts.
+    /// Returns the latest time for which this node is known to be up to date: it has every record
+    /// that was committed by then. `None` until a leader has confirmed such a time. A deposed
+    /// leader that still believes it leads can confirm one wrongly, for at most 1.5 fetch timeouts.
     pub const fn complete_as_of(&self) -> Option<Millis> {
         self.complete_as_of
     }
 
-    /// The state machine's view of the log.
+    /// Returns the offsets and leader epochs of the Raft log, as the state machine knows them.
     pub const fn log(&self) -> &LogView {
         &self.log
     }

@@ -3,20 +3,21 @@
 use keld_types::{BrokerId, DirectoryId};
 use std::collections::BTreeMap;
 
-/// Milliseconds on the driver's monotonic clock.
+/// A point in time for Raft timeouts, in milliseconds on a monotonic clock that the caller
+/// supplies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Millis(u64);
 
 impl Millis {
-    /// A time that never comes.
+    /// A time later than every other, used as a deadline that never expires.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// Creates a time from a reading of the driver's monotonic clock, in milliseconds.
+    /// Creates a point in time from a monotonic clock reading in milliseconds.
     pub const fn new(millis: u64) -> Self {
         Self(millis)
     }
 
-    /// The time in milliseconds on the driver's monotonic clock.
+    /// Returns this point in time as a monotonic clock reading in milliseconds.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -60,7 +61,8 @@ impl ReplicaKey {
         Self { id, directory_id }
     }
 
-    /// Whether the node IDs are equal and the directory IDs are equal or unspecified.
+    /// Whether `self` and `other` identify the same replica. Their node IDs must be equal. Their
+    /// directory IDs must be equal too, unless either is unspecified.
     pub fn matches(self, other: Self) -> bool {
         self.id == other.id
             && (self.directory_id.uuid().is_zero()

@@ -141,7 +141,7 @@ pub(crate) struct Follower {
 pub(crate) struct SnapshotFetch {
     pub(crate) id: OffsetAndEpoch,
     pub(crate) position: u64,
-    /// Whether the snapshot is fully downloaded and the driver is installing it.
+    /// Whether the snapshot is fully downloaded from the leader and is now being installed.
     pub(crate) is_complete: bool,
 }
 
@@ -152,7 +152,8 @@ pub(crate) struct Resigned {
     pub(crate) successors: Vec<ReplicaKey>,
 }
 
-/// The state of a peer: a request in flight, or a backoff after a failure.
+/// The reason why a Raft node cannot send a peer a new request yet: a request is in flight, or the
+/// node is backing off after a failure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Connection {
     InFlight { request_id: RequestId, until: Millis, asked: PendingRequest },

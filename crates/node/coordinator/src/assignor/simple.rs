@@ -36,8 +36,8 @@ pub(crate) fn assign_shared(
     assigned
 }
 
-/// Spreads the partitions in `places` evenly over the members in `takers`, which are indexes into
-/// `readers`. Every partition gets the same number of members.
+/// Spreads the partitions in `places` evenly over some members of a share group. `takers` lists
+/// those members as indexes into `readers`. Every partition gets the same number of members.
 fn distribute(
     readers: &[Subscriber<'_>],
     takers: &[usize],

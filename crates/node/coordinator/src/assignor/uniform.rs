@@ -52,7 +52,8 @@ pub(super) fn assign(
     assigned
 }
 
-/// Keeps each member's previous partitions of the topics that it still subscribes to.
+/// Starts an assignment from the previous one: each group member keeps its partitions of the topics
+/// that it still subscribes to.
 fn keep(
     readers: &[Subscriber<'_>],
     sizes: &BTreeMap<TopicId, i32>,
@@ -83,7 +84,8 @@ fn keep(
 }
 
 impl TopicOwners {
-    /// Gives the unassigned partitions to the least loaded subscribers.
+    /// Assigns each of the topic's unassigned partitions to the subscribed member with the fewest
+    /// partitions. `loads` holds each member's partition count.
     fn fill(&mut self, loads: &mut [usize]) {
         if self.owners.iter().all(Option::is_some) {
             return;

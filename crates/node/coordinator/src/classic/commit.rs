@@ -4,14 +4,16 @@ use super::{ClassicGroup, State};
 use crate::shard_output::ShardContext;
 use keld_types::{ErrorCode, Generation, MemberId};
 
-/// The time from which the retention of an offset without an explicit expiry is measured.
+/// The time from which the retention period of a group's committed offset is measured, if the
+/// offset has no explicit expiry time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ExpiryBase {
     /// Retention is measured from the time at which the offset was committed.
     Commit,
-    /// Retention is measured from this time in Unix milliseconds, at which the group became empty.
+    /// The retention period of the committed offset starts at this time, when its group became
+    /// empty (Unix milliseconds).
     Since(i64),
-    /// The offset is in use and does not expire.
+    /// The group is still using the committed offset, so the offset does not expire.
     Never,
 }
 

@@ -16,8 +16,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the rebalance is waiting for `member`: for its JoinGroup request or, if it is the
-    /// group leader, for its assignment.
+    /// Whether the group's rebalance is waiting for `member`. A rebalance waits for each member's
+    /// JoinGroup request, and then for the group leader's assignment.
     fn awaits(&self, member: &Member) -> bool {
         match self.state {
             State::PreparingRebalance => member.awaiting_join.is_none(),
@@ -26,8 +26,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Describes the group. The protocol and member metadata are included only while it is
-    /// `Stable`.
+    /// Builds the group's entry in a DescribeGroups response. The protocol and member metadata are
+    /// included only while the group is `Stable`.
     pub(crate) fn described(&self, api_version: i16) -> DescribedGroup {
         let protocol = match self.state {
             State::Stable => self.protocol.as_deref(),

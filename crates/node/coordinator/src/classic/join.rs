@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// First JoinGroup version in which a dynamic member must get an ID before it can join (KIP-394).
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 
-/// Whether a member has to be given an id before it can join.
+/// Whether the sender of this JoinGroup request must first be given a member ID, with the
+/// `MEMBER_ID_REQUIRED` error, before it can join.
 pub(crate) fn needs_member_id(request: &JoinGroupRequest, api_version: i16) -> bool {
     api_version >= MEMBER_ID_REQUIRED_VERSION
         && request.member_id.is_empty()
@@ -40,7 +41,8 @@ pub(crate) fn join_error(member_id: &str, error_code: ErrorCode) -> Reply {
     })
 }
 
-/// Copies the request's protocols, keeping their order of preference.
+/// Copies the names and metadata of the protocols (assignors) in a JoinGroup request, keeping their
+/// order of preference.
 pub(super) fn protocols_of(request: &[JoinGroupRequestProtocol]) -> Vec<(Arc<str>, Bytes)> {
     request
         .iter()
@@ -233,7 +235,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Replaces a member's protocols and timeouts.
+    /// Replaces a group member's supported protocols (assignors) and its session and rebalance
+    /// timeouts.
     pub(super) fn set_member(
         &mut self,
         id: &MemberId,

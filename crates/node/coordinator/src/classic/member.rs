@@ -7,8 +7,8 @@ use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A classic group member. Its fields are copied from requests, to avoid pinning large read
-/// buffers.
+/// A member of a classic group. Its fields are copied out of requests, so that they do not keep
+/// large network read buffers alive.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
@@ -19,7 +19,8 @@ pub(crate) struct Member {
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
     pub(crate) protocol_type: Arc<str>,
-    /// The supported protocols with their metadata, in the member's order of preference.
+    /// The names and metadata of the protocols (assignors) that the group member supports, in its
+    /// order of preference.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
     pub(crate) assignment: Bytes,
     /// The reply token of the member's JoinGroup request that is waiting for a response, if any.
@@ -60,7 +61,8 @@ impl Member {
         self.instance_id.is_some()
     }
 
-    /// The member's metadata for `protocol`, or empty if it does not support it.
+    /// Returns the metadata that the member sent in JoinGroup for the assignor `protocol`, or empty
+    /// bytes if the member does not support that assignor.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()
@@ -69,7 +71,7 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// The distinct names of the member's protocols.
+    /// The distinct names of the protocols (assignors) that the group member supports.
     pub(super) fn protocol_names(&self) -> BTreeSet<&Arc<str>> {
         self.protocols.iter().map(|(name, _)| name).collect()
     }

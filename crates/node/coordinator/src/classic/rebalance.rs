@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Backoff before retrying a failed append of an empty group's record.
+/// How long the coordinator waits before it retries a failed append of the record that says that a
+/// classic group has become empty.
 const EMPTY_GROUP_RETRY: Duration = Duration::from_secs(5);
 
 impl ClassicGroup {
@@ -56,8 +57,8 @@ impl ClassicGroup {
         ctx.schedule(self.join_key(), TimerAction::Expire, timeout);
     }
 
-    /// Completes the join phase if all members have joined. The first join phase of a group instead
-    /// waits for the initial rebalance delay.
+    /// Completes the rebalance's join phase if all members have sent JoinGroup. A group's first
+    /// join phase instead lasts until the initial rebalance delay ends.
     pub(super) fn maybe_complete_join(&mut self, ctx: &mut ShardContext<'_>) {
         if self.state == State::PreparingRebalance
             && self.previous_state != State::Empty
@@ -87,9 +88,9 @@ impl ClassicGroup {
         ctx.schedule(self.join_key(), action, milliseconds(next_delay_ms));
     }
 
-    /// Completes the join phase and starts the next generation. Dynamic members that did not rejoin
-    /// are removed, and static ones stay. If members remain but none has rejoined, the phase
-    /// continues until one does or their sessions expire.
+    /// Completes the rebalance's join phase and starts the group's next generation. Dynamic members
+    /// that did not rejoin are removed, and static ones stay. If members remain but none has
+    /// rejoined, the phase continues until one does or their sessions expire.
     pub(crate) fn complete_join(&mut self, ctx: &mut ShardContext<'_>) {
         ctx.cancel(&self.join_key());
         if self.state != State::PreparingRebalance {
@@ -133,15 +134,16 @@ impl ClassicGroup {
         ctx.then(Action::EmptyGroup(self.id.clone()));
     }
 
-    /// Schedules a retry after the empty group's record could not be appended. Without that record,
-    /// a restart would restore the last generation.
+    /// Schedules another attempt to append the record that says that the group is empty, after an
+    /// append failed. Without that record, a restart would restore the group's last generation.
     pub(crate) fn retry_empty(&mut self, ctx: &mut ShardContext<'_>) {
         self.is_unwritten = true;
         let key = TimerKey::EmptyGroup(self.id.clone());
         ctx.schedule(key, TimerAction::Expire, EMPTY_GROUP_RETRY);
     }
 
-    /// Retries appending the record that says that the group is empty, if the group still is.
+    /// Retries appending the record that says that the group is empty. Does nothing if the group
+    /// has members again.
     pub(crate) fn rewrite_empty(&mut self, ctx: &mut ShardContext<'_>) {
         if self.is_unwritten && self.state == State::Empty {
             self.write_empty(ctx);

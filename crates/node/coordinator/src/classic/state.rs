@@ -12,11 +12,11 @@
 pub(crate) enum State {
     /// The group has no members, but may have offsets.
     Empty,
-    /// Waiting for the members to join.
+    /// The group is rebalancing and waits for its members to send JoinGroup.
     PreparingRebalance,
-    /// Waiting for the leader's assignment.
+    /// The group is rebalancing and waits for the group leader to send the assignment in SyncGroup.
     CompletingRebalance,
-    /// Every member has been given an assignment.
+    /// The group's rebalance is complete, and every member has been given an assignment.
     Stable,
     /// The group has been unloaded from this coordinator, which no longer serves it.
     Dead,

@@ -68,7 +68,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Replaces a static member's ID and fences the old one.
+    /// Gives a restarted static member a new member ID, and fences its old member ID.
     fn replace_static_member(
         &mut self,
         ctx: &mut ShardContext<'_>,

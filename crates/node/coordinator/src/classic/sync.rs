@@ -106,8 +106,8 @@ impl ClassicGroup {
         });
     }
 
-    /// Distributes the committed assignment and makes the group `Stable`, unless a new rebalance
-    /// has begun.
+    /// Sends the members their assignments once the record that stores them is committed, and makes
+    /// the group `Stable`. Does nothing if a new rebalance has begun.
     pub(crate) fn finish_assignment(
         &mut self,
         ctx: &mut ShardContext<'_>,
@@ -129,7 +129,8 @@ impl ClassicGroup {
         self.transition(State::Stable, ctx.now.wall_ms);
     }
 
-    /// Starts a new rebalance because the assignment could not be written.
+    /// Starts a new rebalance because the group leader's assignment could not be written to
+    /// `__consumer_offsets`.
     pub(crate) fn undo_assignment(
         &mut self,
         ctx: &mut ShardContext<'_>,

@@ -16,8 +16,8 @@ use keld_wire::messages::{
 };
 use std::sync::Arc;
 
-/// The result of a heartbeat from a classic-protocol member of a consumer group: the error code
-/// and, if the member must rejoin, the time it has to do so.
+/// The result of a heartbeat from a classic-protocol member of a consumer group. Holds the error
+/// code and, if the member must rejoin, the timeout for rejoining.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClassicStatus {
     pub(crate) code: ErrorCode,
@@ -31,8 +31,8 @@ impl From<ErrorCode> for ClassicStatus {
 }
 
 impl GroupContext<'_> {
-    /// Handles a classic JoinGroup request to a consumer group, from a member that does not first
-    /// need to be given an ID with `MEMBER_ID_REQUIRED`.
+    /// Handles a classic JoinGroup request that is sent to a consumer protocol (KIP-848) group. The
+    /// caller handles members that must first get an ID through `MEMBER_ID_REQUIRED`.
     pub(crate) fn join_classic(
         &self,
         request: &JoinGroupRequest,
@@ -107,7 +107,8 @@ impl GroupContext<'_> {
         Ok(outcome)
     }
 
-    /// Handles SyncGroup and returns the member's current assignment.
+    /// Handles a classic SyncGroup request to a consumer protocol (KIP-848) group, and returns the
+    /// member's current assignment.
     pub(crate) fn sync_classic(
         &self,
         request: &SyncGroupRequest,
@@ -142,7 +143,8 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Handles Heartbeat, telling the member whether it must rejoin.
+    /// Handles a classic Heartbeat request to a consumer protocol (KIP-848) group. The result tells
+    /// the member whether it must rejoin.
     pub(crate) fn heartbeat_classic(&self, request: &HeartbeatRequest) -> ClassicStatus {
         let id = MemberId::new(&*request.member_id);
         let instance_id = request.group_instance_id.as_deref();

@@ -16,7 +16,7 @@ const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
 impl ConsumerGroup {
-    /// The name of the group's state.
+    /// The name of the consumer group's state, such as `Stable`, as clients see it.
     pub(crate) fn state(&self) -> &'static str {
         let assignment_epoch = self.assignment_epoch();
         if self.is_empty() {
@@ -80,7 +80,8 @@ impl ConsumerGroup {
     }
 }
 
-/// Adds topic names to an assignment. Deleted topics are omitted.
+/// Converts an assignment that is keyed by topic ID to the ConsumerGroupDescribe form, which
+/// includes topic names. Deleted topics are omitted.
 fn by_name<P: Iterator<Item = PartitionIndex>>(
     topics: impl Iterator<Item = (TopicId, P)>,
     cluster: &dyn Cluster,

@@ -18,8 +18,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Minimum interval in milliseconds between resolving regexes after topic changes, which often come
-/// in bursts.
+/// Minimum time in milliseconds before a group's regex subscriptions are matched against the
+/// cluster's topics again after a topic change. Such changes often come in bursts.
 const MATCH_INTERVAL_MS: i64 = 10_000;
 
 /// The member that sent a heartbeat, in its state before that heartbeat.
@@ -31,7 +31,8 @@ pub(super) struct HeartbeatMember<'a> {
     pub(super) replaces: Option<MemberId>,
 }
 
-/// The result of processing a heartbeat.
+/// The result of a consumer group member's heartbeat: its new epoch and assignment, and the log
+/// records to append.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) member: MemberId,
@@ -39,11 +40,12 @@ pub(crate) struct Outcome {
     pub(crate) epoch: i32,
     /// The member's new assignment.
     pub(crate) assigned: OwnedPartitions,
-    /// Whether the response must include the assignment.
+    /// Whether the heartbeat response must include the member's partition assignment.
     pub(crate) is_reassigned: bool,
     /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The versions of the topic metadata against which the group has now been checked.
+    /// The versions of the cluster's topic metadata against which the group's subscriptions have
+    /// been checked, as of this heartbeat.
     pub(crate) seen: super::CheckedVersions,
     /// Starts or cancels the timer within which the member must revoke partitions. `None` leaves
     /// the timer as it is.
@@ -56,23 +58,25 @@ pub(crate) enum Revocation {
     /// Start the revocation timer: the member must revoke its partitions and advance past `epoch`
     /// within `timeout_ms`.
     Begins { epoch: i32, timeout_ms: i32 },
-    /// The member has nothing to revoke.
+    /// Cancel the member's revocation timer, because it has no partitions left to revoke.
     Ends,
 }
 
-/// Changes to the group's resolved regexes.
+/// The changes that one heartbeat makes to the topics that a consumer group's regex subscriptions
+/// match.
 #[derive(Default)]
 pub(super) struct RegexUpdates {
-    /// The newly resolved topics of regex subscriptions, by regex. `None` marks a regex that is no
-    /// longer used.
+    /// The topics that each newly evaluated subscription regex matches, keyed by the regex. `None`
+    /// marks a regex that no member uses any more.
     pub(super) news: BTreeMap<Arc<str>, Option<Pattern>>,
-    /// Whether any regex now matches different topics.
+    /// Whether any of the group's subscription regexes now matches different topics than before.
     has_changed: bool,
-    /// The topic metadata version and the time of the last regex resolution whose result is in the
-    /// log. It becomes `patterns` in [`super::CheckedVersions`].
+    /// The topic metadata version and the time at which the group's regex subscriptions were last
+    /// matched against the topics, counting only results that are in the log. It is saved as
+    /// `CheckedVersions::patterns`.
     seen: Option<(i64, i64)>,
-    /// The topic metadata version and the time of this regex resolution, if it changed the matched
-    /// topics. It becomes `CheckedVersions::changed_patterns`.
+    /// The current topic metadata version and time, if this heartbeat found that the group's regex
+    /// subscriptions match different topics. It is saved as `CheckedVersions::changed_patterns`.
     changed: Option<(i64, i64)>,
     /// Whether the cluster's topics have changed but it is too early to resolve the regex
     /// subscriptions again.
@@ -185,7 +189,8 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Whether the members now prefer a different assignor.
+    /// Whether the pending membership change in `projected` changes which server-side assignor most
+    /// of the group's members request.
     fn has_other_assignor(&self, projected: &ProjectedMembers<'_>) -> bool {
         let offered = &self.config.consumer_assignors;
         let members: Vec<&MemberInfo> = projected.members().iter().map(|(_, info)| *info).collect();

@@ -74,9 +74,9 @@ impl GroupContext<'_> {
         }
     }
 
-    /// Handles a static member's join, either as a new member or as the replacement of the member
-    /// with the same instance ID. The replaced member must have left, unless the old or the new
-    /// member uses the classic protocol.
+    /// Handles the join of a static member. If another member has the same instance ID, the joining
+    /// member replaces it. That is allowed only if the old member has left, or if either of the two
+    /// uses the classic protocol.
     pub(super) fn joining_static_member<'a>(
         &'a self,
         id: MemberId,
@@ -131,7 +131,8 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Looks up a static member and checks that `id` still owns the instance ID.
+    /// Looks up a static group member by its instance ID, and checks that its member ID is still
+    /// `id`.
     pub(super) fn known_static_member(
         &self,
         id: &MemberId,
@@ -190,8 +191,9 @@ impl<'a> HeartbeatMember<'a> {
     }
 }
 
-/// Fences a member with the wrong epoch. The previous epoch is accepted if the member owns only
-/// assigned partitions, since the response with the new epoch may have been lost.
+/// Checks the member epoch in a heartbeat, and fences the member if it is wrong. The member's
+/// previous epoch is accepted if all partitions in `owned` are assigned to it, since the response
+/// with the new epoch may have been lost.
 fn check_epoch(member: &Member, epoch: i32, owned: Option<&Assignment>) -> Result<(), GroupError> {
     let current = member.current();
     let known = current.epoch;

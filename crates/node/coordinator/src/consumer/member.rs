@@ -36,7 +36,8 @@ impl Member {
     }
 }
 
-/// A member's metadata and subscription. Copied from requests, to avoid pinning large read buffers.
+/// A consumer group member's metadata and subscription. The fields are copied out of requests, so
+/// that they do not keep large network read buffers alive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberInfo {
     /// `group.instance.id`, set for static members.
@@ -57,7 +58,8 @@ pub(crate) struct MemberInfo {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ClassicMember {
     pub(crate) session_timeout_ms: i32,
-    /// The supported protocols with their metadata, in order of preference.
+    /// The names and metadata of the protocols (assignors) that the classic-protocol member
+    /// supports, in its order of preference.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
 }
 
@@ -145,11 +147,12 @@ impl MemberInfo {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemberState {
-    /// The member owns the whole target assignment of its epoch.
+    /// The group member owns all partitions that the target assignment for its epoch gives it.
     Stable,
     /// The member must revoke partitions before it can advance to the next epoch.
     UnrevokedPartitions,
-    /// The member waits for partitions that others have not revoked yet.
+    /// The group member waits for partitions of its target assignment that other members have not
+    /// revoked yet.
     UnreleasedPartitions,
     /// A member state that this version does not know, because a newer version wrote it.
     Unknown,
@@ -182,12 +185,14 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// Whether the member is fully reconciled to `target_epoch`.
+    /// Whether the member has reached `target_epoch` and owns exactly the partitions of its target
+    /// assignment.
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }
 
-    /// The epoch in which the member was assigned a partition that it owns or is revoking.
+    /// Returns the member epoch in which `partition` was assigned to this member, if the member
+    /// owns it or is revoking it.
     pub(super) fn held_since(&self, topic: TopicId, partition: PartitionIndex) -> Option<i32> {
         let within = |holding: &OwnedPartitions| holding.get(&topic)?.get(&partition).copied();
         within(&self.assigned).or_else(|| within(&self.revoking))

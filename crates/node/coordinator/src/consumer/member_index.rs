@@ -7,7 +7,8 @@ use keld_types::{MemberId, PartitionIndex, TopicId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Member counts and lookups of a consumer group. Entries with a count of 0 are removed.
+/// Counts and lookup tables derived from a consumer group's members, such as the number of
+/// subscribers per topic. Entries with a count of 0 are removed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Index {
     /// Number of members that subscribe to each topic by name.
@@ -16,7 +17,7 @@ pub(super) struct Index {
     pub(super) patterns: BTreeMap<Arc<str>, usize>,
     /// The number of members that own or are revoking each partition. Every count should be one.
     pub(super) held: BTreeMap<(TopicId, PartitionIndex), usize>,
-    /// The member ID of each static instance ID.
+    /// Maps each static member's `group.instance.id` to its member ID.
     pub(super) instances: BTreeMap<Arc<str>, MemberId>,
     /// Number of members that use the classic protocol.
     pub(super) classic_members: usize,

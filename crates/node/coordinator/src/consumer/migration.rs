@@ -93,9 +93,9 @@ fn upgraded_member(
 }
 
 impl GroupContext<'_> {
-    /// Builds the records that convert this consumer group to a classic group, based on the group's
-    /// state after `records`. In `records`, a static classic-protocol member has replaced another
-    /// member.
+    /// Builds the records that convert this consumer group to a classic group after a static
+    /// classic-protocol member has replaced another member. `records` holds that replacement, which
+    /// is not applied to the group yet.
     pub(super) fn downgrade_after(
         &self,
         records: &[CoordinatorRecord],
@@ -110,9 +110,9 @@ impl GroupContext<'_> {
         GroupContext { group: &group, ..*self }.downgrade(&[])
     }
 
-    /// Builds the records that convert this consumer group to a classic group that lacks the
-    /// members in `without`. Returns `None` unless all other members use the classic protocol and
-    /// `group.consumer.migration.policy` allows the downgrade.
+    /// Builds the records that convert this consumer group to a classic group, leaving out the
+    /// members in `without`. Returns `None` if a remaining member does not use the classic
+    /// protocol, or if `group.consumer.migration.policy` forbids the downgrade.
     pub(super) fn downgrade(&self, without: &[MemberId]) -> Option<Vec<CoordinatorRecord>> {
         let staying = self.group.members.iter().filter(|(id, _)| !without.contains(id));
         let members: Vec<(&MemberId, &MemberInfo, &ClassicMember)> = staying

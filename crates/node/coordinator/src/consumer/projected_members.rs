@@ -12,12 +12,12 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct ProjectedMembers<'a> {
     group: &'a ConsumerGroup,
-    /// The IDs of the members whose stored metadata is ignored: those being removed and the one
-    /// being updated.
+    /// The IDs of the group members that the pending change removes or updates. Their stored
+    /// metadata is ignored.
     gone: BTreeSet<&'a MemberId>,
     come: Option<(&'a MemberId, &'a MemberInfo)>,
-    /// The newly resolved topics of regex subscriptions, by regex. `None` marks a regex that is no
-    /// longer used.
+    /// The topics that each newly evaluated subscription regex matches, keyed by the regex. `None`
+    /// marks a regex that no member uses any more.
     patterns: &'a BTreeMap<Arc<str>, Option<Pattern>>,
 }
 
@@ -48,7 +48,8 @@ impl<'a> ProjectedMembers<'a> {
         }
     }
 
-    /// All subscribed topics, sorted by name.
+    /// The topics that the group's members will subscribe to after the pending membership change,
+    /// sorted by name.
     pub(super) fn topics(&self) -> BTreeSet<&'a TopicName> {
         let index = &self.group.index;
         let mut readers: BTreeMap<&TopicName, usize> =

@@ -24,8 +24,8 @@ pub(super) fn read_subscription(bytes: &Bytes) -> Result<ConsumerProtocolSubscri
     read(bytes)
 }
 
-/// The client-side assignors whose assignments' user data can be dropped safely. With these
-/// assignors, librdkafka only echoes the member's own user data in the assignment.
+/// The client-side assignors for which the coordinator may safely drop the user data in an
+/// assignment. With these assignors, librdkafka only echoes the member's own user data there.
 const BUILT_IN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 /// Parses a classic consumer protocol assignment, keeping only the topics that exist. Fails if the
@@ -48,7 +48,8 @@ pub(super) fn read_assignment(
     Ok(by_id(topics.map(|topic| (&topic.topic, &topic.partitions[..])), cluster))
 }
 
-/// Keys partitions by topic ID. Unknown topics are omitted.
+/// Converts partitions that are listed by topic name to an assignment keyed by topic ID. Unknown
+/// topics are omitted.
 pub(super) fn by_id<'a>(
     topics: impl Iterator<Item = (&'a Str, &'a [i32])>,
     cluster: &dyn Cluster,

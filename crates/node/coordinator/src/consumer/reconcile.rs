@@ -18,13 +18,14 @@ pub(super) struct Reconciliation<'a> {
     pub(super) has_subscription_changed: bool,
     /// The partitions that the member reports owning, if it reports them.
     pub(super) owned: Option<&'a Assignment>,
-    /// Whether any member owns a partition or has yet to revoke it.
+    /// A callback that tells whether any group member owns the given partition or has yet to revoke
+    /// it.
     pub(super) is_held: &'a dyn Fn(TopicId, PartitionIndex) -> bool,
 }
 
 impl Reconciliation<'_> {
-    /// The member's next epoch and assignment on the way to its target assignment. They are
-    /// unchanged if the member cannot advance yet.
+    /// Computes the member's next epoch and assignment on the way to its target assignment. Returns
+    /// the current ones if the member cannot advance yet.
     pub(super) fn next(&self) -> Result<CurrentAssignment, GroupError> {
         let current = self.current;
         let waits = match current.state {
@@ -59,7 +60,8 @@ impl Reconciliation<'_> {
         })
     }
 
-    /// Immediately revokes the partitions of topics that the member no longer subscribes to.
+    /// Returns the member's assignment with the partitions of topics that it no longer subscribes
+    /// to revoked immediately.
     fn without_unsubscribed(&self) -> CurrentAssignment {
         let mut next = self.current.clone();
         let (assigned, gone): (OwnedPartitions, OwnedPartitions) =

@@ -45,14 +45,16 @@ pub(crate) enum ConsumerRecord {
     Pattern(Arc<str>, Option<Pattern>),
 }
 
-/// A group's epoch, and the metadata hash of its subscribed topics in that epoch.
+/// A consumer group's epoch, with a hash of the metadata that its subscribed topics had in that
+/// epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct GroupEpoch {
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
 }
 
-/// The group epoch that the target assignment was computed for, and when.
+/// The group epoch for which a consumer group's target assignment was computed, and the time of
+/// that computation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AssignmentEpoch {
     pub(crate) epoch: i32,
@@ -71,7 +73,8 @@ impl ConsumerRecord {
         }
     }
 
-    /// Whether the record is a tombstone, which must not create a missing group.
+    /// Whether this `__consumer_offsets` record is a tombstone. Applying a tombstone must not
+    /// create its group if the group does not exist.
     pub(crate) fn is_removal(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -218,7 +221,7 @@ fn group_key(group: &GroupId) -> Bytes {
     encode(kind::CONSUMER_METADATA, &key, 0)
 }
 
-/// Builds the group epoch record.
+/// Builds the `__consumer_offsets` record that stores a consumer group's epoch.
 pub(super) fn group(group: &GroupId, epoch: GroupEpoch) -> CoordinatorRecord {
     let value = ConsumerGroupMetadataValue {
         epoch: epoch.epoch,
@@ -291,7 +294,8 @@ fn assignment_key(group: &GroupId) -> Bytes {
     encode(kind::CONSUMER_TARGET_METADATA, &key, 0)
 }
 
-/// Builds the record that marks the target assignment complete for `epoch`.
+/// Builds the `__consumer_offsets` record that marks a consumer group's target assignment as
+/// complete for `epoch`.
 pub(super) fn assignment(group: &GroupId, epoch: AssignmentEpoch) -> CoordinatorRecord {
     let value = ConsumerGroupTargetAssignmentMetadataValue {
         assignment_epoch: epoch.epoch,

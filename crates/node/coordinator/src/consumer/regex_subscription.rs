@@ -13,15 +13,16 @@ use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input};
 use std::collections::BTreeSet;
 
-/// Size limit of a compiled regex. Typical ones need a few kilobytes.
+/// Size limit in bytes of a compiled subscription regex. Typical ones need a few kilobytes.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// Size in bytes of the state cache of a subscription regex's lazy DFA. The cache is cleared when
 /// it is full.
 const STATES_BYTES_MAX: usize = 1 << 20;
 
-/// Matching a subscription regex is abandoned as too expensive if its lazy DFA refills its state
-/// cache while it matches fewer than this many bytes per state.
+/// Minimum number of input bytes that a subscription regex's lazy DFA must match per state that it
+/// creates. If its state cache keeps filling up below this rate, matching is abandoned as too
+/// expensive.
 const BYTES_PER_STATE_MIN: usize = 100;
 
 /// The topics that a regex subscription matches.
@@ -34,7 +35,8 @@ pub(crate) struct Pattern {
     pub(crate) matched_at_ms: i64,
 }
 
-/// A compiled regex that must match a whole name.
+/// A compiled regex for names such as topic names. It matches only a whole name, never a part of
+/// one.
 #[derive(Debug)]
 pub struct NameRegex {
     automaton: DFA,
@@ -104,7 +106,8 @@ impl NameRegex {
         found.is_ok_and(|found| found.is_some())
     }
 
-    /// Whether matching was abandoned as too expensive, so that the results are incomplete.
+    /// Whether this regex stopped matching names because it was too expensive to evaluate. If so,
+    /// its results are incomplete.
     pub fn is_given_up(&self) -> bool {
         self.is_given_up
     }
@@ -153,8 +156,8 @@ mod tests {
         }
     }
 
-    /// The regex under test needs a DFA state for nearly every suffix of a name, so matching must
-    /// be abandoned.
+    /// Checks that matching is abandoned for a regex that needs a DFA state for nearly every suffix
+    /// of a topic name.
     #[test]
     fn what_would_take_minutes_is_given_up() {
         let mut expression = compile("(?:.*a.{200}|b)+").expect("it compiles");

@@ -21,8 +21,9 @@ pub(super) fn preferred(offered: &[Assignor], members: &[&MemberInfo]) -> Assign
 }
 
 impl GroupContext<'_> {
-    /// Whether the minimum interval since the group's last assignment has passed. The interval lets
-    /// members that join together share one new assignment.
+    /// Whether the minimum interval since the group's last target assignment has passed, so that a
+    /// new one may be computed. The interval lets members that join together share one new
+    /// assignment.
     pub(super) fn may_assign(&self) -> bool {
         let made = self.group.assignment.map(|known| known.made_at_ms);
         let interval_ms = self.settings.assignment_interval_ms;

@@ -63,9 +63,9 @@ impl GroupShard {
         }
     }
 
-    /// Applies a classic group's metadata record that was appended after loading finished. The
-    /// in-memory group was already updated when the record was built, unless the record converts a
-    /// consumer group to a classic group.
+    /// Applies a classic group's metadata record that this coordinator has just appended. Normally
+    /// the in-memory group was already updated when the record was built. The exception is a record
+    /// that converts a consumer group to a classic group.
     fn confirm_classic(&mut self, id: GroupId, value: &GroupMetadataValue) {
         let group = self.classic.get_mut(&id);
         match group.filter(|group| value.members.is_empty() || group.members().next().is_some()) {

@@ -25,11 +25,13 @@ use keld_wire::messages::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Backoff before retrying a member's removal after a failed append.
+/// How long the coordinator waits before it retries a failed append of the records that remove a
+/// consumer group member.
 const REMOVAL_RETRY: Duration = Duration::from_millis(500);
 
 impl GroupShard {
-    /// Sets the cluster metadata that later calls use.
+    /// Replaces the group coordinator's view of the cluster metadata. Later requests are handled
+    /// with the new view.
     pub fn know(&mut self, cluster: Arc<dyn Cluster>) {
         self.cluster = cluster;
     }
@@ -128,8 +130,8 @@ impl GroupShard {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Builds the consumer group that its first member joins, with the log records that create it.
-    /// The group is either new or converted from a classic group.
+    /// Builds a new consumer group for its first joining member, and the log records that create
+    /// the group. An existing classic group with the same ID is converted.
     fn new_or_upgraded_group(
         &self,
         id: &GroupId,
@@ -179,8 +181,8 @@ impl GroupShard {
         }
     }
 
-    /// Starts the timeout of type `kind` for a group member, which is removed unless it acts within
-    /// `within_ms` milliseconds.
+    /// Starts a group member's timeout of type `kind`, such as its session timeout. The member is
+    /// removed if the timeout expires, after `within_ms` milliseconds.
     fn expect(
         &mut self,
         id: &GroupId,
@@ -348,7 +350,8 @@ impl GroupShard {
         }
     }
 
-    /// Starts the rejoin timeout the first time that the member is told to rejoin.
+    /// Starts the timeout within which a classic-protocol member must rejoin its consumer group.
+    /// Only the first time that the member is told to rejoin starts it.
     fn expect_join(&mut self, id: &GroupId, member: &MemberId, within_ms: Option<i32>, now: Now) {
         let key = TimerKey::Consumer(id.clone(), member.clone(), MemberTimeout::Join);
         if let Some(within_ms) = within_ms

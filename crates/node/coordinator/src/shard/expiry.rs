@@ -12,7 +12,8 @@ use crate::timers::TimerKey;
 use keld_types::{GroupId, TopicId};
 use std::time::Duration;
 
-/// Maximum bytes of tombstones per batch, well below any sensible `max.message.bytes`.
+/// Maximum bytes of tombstones that the group coordinator appends in one batch. It is well below
+/// any sensible `max.message.bytes`.
 const TOMBSTONE_BYTES_MAX: usize = 256 * 1024;
 
 impl GroupShard {

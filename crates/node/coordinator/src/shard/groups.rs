@@ -113,7 +113,8 @@ impl GroupShard {
         if fit { Ok(()) } else { Err(ErrorCode::INVALID_REQUEST) }
     }
 
-    /// Drops a new group whose first record could not be appended.
+    /// Removes a newly created group from memory because its first record could not be appended to
+    /// `__consumer_offsets`.
     pub(super) fn abandon_new_group(&mut self, id: &GroupId, error: ErrorCode, now: Now) {
         self.with_group(id, now, |group, ctx| {
             group.refuse_joins(ctx, coordinator_error(error));
@@ -153,7 +154,8 @@ impl GroupShard {
             .unwrap_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
 
-    /// Handles LeaveGroup, given as a list of members as in version 3 and later.
+    /// Handles a LeaveGroup request. The leaving members are given as a list, as in request version
+    /// 3 and later.
     pub fn leave_group(
         &mut self,
         group_id: &str,

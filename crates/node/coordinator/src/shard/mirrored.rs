@@ -19,9 +19,10 @@ use std::sync::Arc;
 /// A group's committed offset, with whether a client or a cluster link committed it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredOffset {
-    /// The next offset to read.
+    /// The group's committed position in the partition: the offset of the next record to consume.
     pub offset: Offset,
-    /// The leader epoch of the last record read, or −1.
+    /// The leader epoch of the last record that the group consumed before it committed, or −1 if
+    /// unknown.
     pub leader_epoch: LeaderEpoch,
     /// The metadata string that the client committed with the offset.
     pub metadata: Arc<str>,
@@ -61,18 +62,18 @@ impl GroupShard {
         stored
     }
 
-    /// Whether a member of the group subscribes to the topic, or an open transaction commits one of
-    /// the group's offsets on it.
+    /// Whether the group is consuming `topic`. That is the case if a member subscribes to it, or if
+    /// an open transaction contains one of the group's offset commits for it.
     pub fn is_consuming(&self, group: &GroupId, topic: &TopicName) -> bool {
         let is_empty = self.classic.get(group).is_some_and(|it| it.members().next().is_none());
         (!is_empty && self.is_subscribed(group, topic))
             || self.offsets.unstable_of_group(group.as_str()).any(|(name, _)| name == topic)
     }
 
-    /// Commits all of `offsets` for a group or none of them, and replies [`Reply::Done`] once their
-    /// records are committed. With no offsets, the reply waits for earlier writes. A missing group
-    /// is created without members, and members of the classic, consumer and streams protocols can
-    /// all join it.
+    /// Commits `offsets` for a group atomically, and replies [`Reply::Done`] once their records are
+    /// committed. If `offsets` is empty, the reply waits for earlier writes. If the group does not
+    /// exist, it is created without members, and classic, consumer or streams protocol members can
+    /// join it later.
     pub fn store_offsets(
         &mut self,
         group: &GroupId,
@@ -119,10 +120,10 @@ impl GroupShard {
         self.share.get(group).map(crate::share::ShareGroup::group_epoch)
     }
 
-    /// Sets a share group's start offsets like [`alter_share_offsets`](Self::alter_share_offsets),
-    /// but a member that joins before the share coordinator has responded waits for these offsets.
-    /// Otherwise the member's heartbeat would initialize the partitions again, from
-    /// `share.auto.offset.reset`.
+    /// Sets a share group's start offsets, like [`alter_share_offsets`](Self::alter_share_offsets).
+    /// In addition, a member that joins before the share coordinator has responded waits for these
+    /// offsets. Without that wait, the member's heartbeat would initialize the partitions again,
+    /// from `share.auto.offset.reset`.
     pub fn copy_share_offsets(
         &mut self,
         request: &AlterShareGroupOffsetsRequest,

@@ -29,14 +29,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Backoff before retrying a member's removal after a failed append.
+/// How long the coordinator waits before it retries a failed append of the records that remove a
+/// share group member.
 const REMOVAL_RETRY: Duration = Duration::from_millis(500);
 
-/// The result of a share group request: a client response that is valid once the reply for the
-/// accompanying `Step` arrives, and a request to send to the share coordinator at that point.
+/// The group coordinator's result for a share group request: a response for the client and an
+/// optional request for the share coordinator. Both may be sent only after the group coordinator
+/// replies that its records are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShareGroupResponse<R, Q> {
-    /// The response for the client, if nothing fails.
+    /// The response to send to the client, provided that the log append and any share coordinator
+    /// request succeed.
     pub response: R,
     /// The request for the share coordinator, if one is needed.
     pub request: Option<Q>,
@@ -207,10 +210,10 @@ impl GroupShard {
         self.schedule(TimerKey::Share(id, member), REMOVAL_RETRY, now);
     }
 
-    /// Reports the share coordinator's result of initializing share partitions, as requested by a
-    /// heartbeat or by [`alter_share_offsets`](Self::alter_share_offsets). Fails with
-    /// `GROUP_ID_NOT_FOUND` if the group was deleted, in which case the partitions' state is not
-    /// needed.
+    /// Tells the group coordinator which share partitions the share coordinator has initialized,
+    /// after a heartbeat or [`alter_share_offsets`](Self::alter_share_offsets) requested it. Fails
+    /// with `GROUP_ID_NOT_FOUND` if the group was deleted, in which case the partitions' state is
+    /// not needed.
     pub fn share_states_initialized(
         &mut self,
         group_id: &str,
@@ -229,7 +232,8 @@ impl GroupShard {
         self.note(&id, |group_context| group_context.begun(done, failed), token, now)
     }
 
-    /// Reports that the share coordinator has deleted the state of `topics`.
+    /// Tells the group coordinator that the share coordinator has deleted a share group's state for
+    /// `topics`.
     pub fn share_states_deleted(
         &mut self,
         group_id: &str,
@@ -323,9 +327,9 @@ impl GroupShard {
         })
     }
 
-    /// Runs the first phase of DeleteGroups for a share group, which deletes the group's state in
-    /// the share coordinator. The result has no share coordinator request if there is no state or
-    /// the response has an error.
+    /// Runs the first phase of DeleteGroups for a share group: builds the request that deletes the
+    /// group's state in the share coordinator. That request is omitted if the group has no such
+    /// state or cannot be deleted.
     pub fn delete_share_group_state(
         &mut self,
         group_id: &str,

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 impl GroupShard {
-    /// Formats the groups and then their offsets as text, for comparison with a replay of the log.
-    /// The in-memory state of a group named in `unsettled` no longer matches its last record, so
-    /// only its offsets are included.
+    /// Formats all groups and then their offsets as text, so that tests can compare them with a
+    /// replay of the log. For the groups named in `unsettled`, only the offsets are included,
+    /// because their in-memory state no longer matches their last record.
     ///
     /// A group that never had members and has no offsets is omitted. As in Kafka, it stays in
     /// memory only until the next expiry check.
@@ -55,8 +55,8 @@ impl GroupShard {
         self.streams.values().flat_map(StreamsGroup::shared_tasks).collect()
     }
 
-    /// The names of the classic groups that are rebalancing, or that are empty but have not yet
-    /// been able to write that to the log.
+    /// The names of the classic groups whose in-memory state differs from the log. These groups are
+    /// rebalancing, or became empty but could not yet append the record that says so.
     pub(crate) fn unsettled(&self) -> Vec<String> {
         let in_rebalance =
             |state| matches!(state, State::PreparingRebalance | State::CompletingRebalance);

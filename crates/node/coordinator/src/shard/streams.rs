@@ -16,7 +16,8 @@ use keld_wire::messages::streams_group_describe_response::DescribedGroup;
 use keld_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use std::sync::Arc;
 
-/// A heartbeat response and the internal topics to create.
+/// A StreamsGroupHeartbeat response, with the internal topics that the broker must create for the
+/// group's topology.
 type Answer = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
 impl GroupShard {

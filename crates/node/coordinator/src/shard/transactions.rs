@@ -137,7 +137,7 @@ impl GroupShard {
         }
     }
 
-    /// Reports that the offset commit records of a TxnOffsetCommit were appended at `base_offset`,
+    /// Tells the group coordinator that a TxnOffsetCommit's records were appended at `base_offset`,
     /// as part of `producer`'s transaction.
     pub fn staged(
         &mut self,
@@ -161,7 +161,8 @@ impl GroupShard {
         self.hold_until(last_offset, token, Reply::TxnOffsetCommit(staged.response), now)
     }
 
-    /// Reports that a producer's transaction marker was appended at offset `marker`.
+    /// Tells the group coordinator that a producer's transaction marker was appended at offset
+    /// `marker`, which commits or discards the transaction's pending offsets.
     pub fn transaction_ended(
         &mut self,
         producer: ProducerId,
@@ -175,7 +176,8 @@ impl GroupShard {
         self.hold_until(marker, token, Reply::Done, now)
     }
 
-    /// Fails a request whose records the driver could not append.
+    /// Replies with an error to the request `token`, because the broker could not append that
+    /// request's records.
     pub fn refuse(&mut self, error: ErrorCode, token: ReplyToken, now: Now) -> Step {
         self.ctx(now).reply(token, Reply::Error(coordinator_error(error)));
         self.step(now)

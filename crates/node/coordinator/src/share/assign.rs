@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl GroupContext<'_> {
-    /// Whether the minimum interval since the group's last assignment has passed. The interval lets
-    /// members that join together share one new assignment.
+    /// Whether the minimum interval since the group's last target assignment has passed, so that a
+    /// new one may be computed. The interval lets members that join together share one new
+    /// assignment.
     pub(super) fn may_assign(&self) -> bool {
         let made = self.group.assignment.map(|known| known.made_at_ms);
         let interval_ms = self.settings.assignment_interval_ms;
@@ -22,8 +23,9 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Whether, for any subscribed topic, the partitions assigned to members differ from those
-    /// initialized in the share coordinator.
+    /// Whether the share group's assignment is out of date. That is the case if a subscribed
+    /// topic's assigned partitions differ from its partitions that are initialized in the share
+    /// coordinator.
     pub(super) fn has_unassigned(&self) -> bool {
         let Some(state) = self.group.state().filter(|_| !self.group.is_empty()) else {
             return false;

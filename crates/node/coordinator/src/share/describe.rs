@@ -12,7 +12,7 @@ use keld_wire::messages::share_group_describe_response::{
 const ASSIGNOR: &str = "simple";
 
 impl ShareGroup {
-    /// The name of the group's state.
+    /// The name of the share group's state, such as `Stable`, as clients see it.
     pub(crate) fn state_name(&self) -> &'static str {
         if self.is_empty() { "Empty" } else { "Stable" }
     }

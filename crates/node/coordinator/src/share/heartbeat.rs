@@ -19,19 +19,22 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Maximum length of a client-generated member ID: a hyphenated UUID.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 
-/// The result of processing a heartbeat.
+/// The result of a share group member's heartbeat: its new epoch and assignment, and the log
+/// records to append.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The member's new epoch.
     pub(crate) epoch: i32,
-    /// The member's assignment, if the response must include it.
+    /// The partitions assigned to the member, or `None` if the heartbeat response need not include
+    /// them.
     pub(crate) assigned: Option<Assignment>,
     /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The offset of the group's latest record and the topic metadata version, if the heartbeat
-    /// found nothing to update. It becomes `ShareGroup::settled`.
+    /// Set if the heartbeat found nothing to update: the offset of the share group's latest record,
+    /// and the topic metadata version. Later heartbeats take a fast path while both are unchanged.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
-    /// The request to send to the share coordinator once the records are committed.
+    /// The request that initializes the state of newly subscribed partitions. It is sent to the
+    /// share coordinator once the heartbeat's log records are committed.
     pub(crate) initialize: Option<InitializeShareGroupStateRequest>,
 }
 
@@ -194,7 +197,8 @@ impl GroupContext<'_> {
         kept.map(|(topic, partitions)| (*topic, partitions.clone())).collect()
     }
 
-    /// Builds the request that initializes subscribed partitions which have no share state yet.
+    /// Builds the InitializeShareGroupState request for the group's subscribed partitions that have
+    /// no state in the share coordinator yet.
     fn initialize_states(
         &self,
         read: &BTreeSet<&TopicName>,

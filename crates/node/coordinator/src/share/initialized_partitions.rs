@@ -10,7 +10,7 @@ pub(crate) struct Partitions {
     pub(crate) partitions: BTreeSet<PartitionIndex>,
 }
 
-/// Partitions by topic ID. No topic has an empty set.
+/// Sets of partitions, keyed by topic ID. No topic has an empty set.
 pub(crate) type ByTopic = BTreeMap<TopicId, Partitions>;
 
 /// The lifecycle of a share group's partitions in the share coordinator.
@@ -37,13 +37,14 @@ impl StatePartitions {
         self.deleting.retain(|topic, _| !news.contains_key(topic));
     }
 
-    /// Marks partitions as initialized.
+    /// Records that the share coordinator has initialized the state of the partitions in `done`.
     pub(super) fn finish(&mut self, done: &ByTopic) {
         self.abandon(done);
         add(&mut self.initialized, done);
     }
 
-    /// Removes partitions from the initializing set.
+    /// Stops tracking the partitions in `failed` as initializing, because the share coordinator
+    /// could not initialize their state.
     pub(super) fn abandon(&mut self, failed: &ByTopic) {
         for (topic, failed) in failed {
             if let Some(known) = self.initializing.get_mut(topic) {

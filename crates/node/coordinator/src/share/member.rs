@@ -21,7 +21,8 @@ impl Member {
     }
 }
 
-/// A member's metadata and subscription. Copied from requests, to avoid pinning large read buffers.
+/// A share group member's metadata and subscription. The fields are copied out of requests, so that
+/// they do not keep large network read buffers alive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct About {
     pub(super) rack_id: Option<Arc<str>>,

@@ -33,7 +33,8 @@ pub(crate) struct OffsetAlteration {
     /// The per-topic entries of the AlterShareGroupOffsets response, valid if the share coordinator
     /// succeeds.
     pub(crate) topics: Vec<AlterShareGroupOffsetsResponseTopic>,
-    /// The request to send to the share coordinator once the records are committed.
+    /// The request that sets the share partitions' new start offsets. It is sent to the share
+    /// coordinator once the group's log records are committed.
     pub(crate) request: InitializeShareGroupStateRequest,
 }
 
@@ -42,11 +43,13 @@ pub(crate) struct OffsetAlteration {
 pub(crate) struct Deletion {
     /// The `__consumer_offsets` records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// Error entries for topics that have nothing to delete.
+    /// The DeleteShareGroupOffsets response entries, with errors, for requested topics in which the
+    /// share group has no state to delete.
     pub(crate) refused: Vec<DeleteShareGroupOffsetsResponseTopic>,
-    /// The topics whose state is deleted.
+    /// The IDs and names of the topics for which the share group's state is being deleted.
     pub(crate) topics: BTreeMap<TopicId, TopicName>,
-    /// The request to send to the share coordinator once the records are committed.
+    /// The request that deletes the share group's partition state. It is sent to the share
+    /// coordinator once the group's log records are committed.
     pub(crate) request: DeleteShareGroupStateRequest,
 }
 
@@ -209,7 +212,8 @@ impl GroupContext<'_> {
         Ok(deletion)
     }
 
-    /// Builds the record that drops `topics` from the group's state, if it changes anything.
+    /// Builds the log record that removes `topics` from the partitions that the share group tracks.
+    /// Returns `None` if the group tracks none of them.
     pub(crate) fn without_topics(&self, topics: &BTreeSet<TopicId>) -> Option<CoordinatorRecord> {
         let known = self.group.state()?;
         let state = known.without(topics);

@@ -53,7 +53,8 @@ impl ShareRecord {
         }
     }
 
-    /// Whether the record is a tombstone, which must not create a missing group.
+    /// Whether this `__consumer_offsets` record is a tombstone. Applying a tombstone must not
+    /// create its group if the group does not exist.
     pub(crate) fn is_removal(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -184,7 +185,7 @@ fn group_key(group: &GroupId) -> Bytes {
     encode(kind::SHARE_METADATA, &key, 0)
 }
 
-/// Builds the group epoch record.
+/// Builds the `__consumer_offsets` record that stores a share group's epoch.
 pub(super) fn group(group: &GroupId, epoch: GroupEpoch) -> CoordinatorRecord {
     let value = ShareGroupMetadataValue {
         epoch: epoch.epoch,
@@ -231,7 +232,8 @@ fn assignment_key(group: &GroupId) -> Bytes {
     encode(kind::SHARE_TARGET_METADATA, &key, 0)
 }
 
-/// Builds the record that marks the target assignment complete for `epoch`.
+/// Builds the `__consumer_offsets` record that marks a share group's target assignment as complete
+/// for `epoch`.
 pub(super) fn assignment(group: &GroupId, epoch: AssignmentEpoch) -> CoordinatorRecord {
     let value = ShareGroupTargetAssignmentMetadataValue {
         assignment_epoch: epoch.epoch,
@@ -309,7 +311,8 @@ fn state_key(group: &GroupId) -> Bytes {
     encode(kind::SHARE_STATE_PARTITION, &key, 0)
 }
 
-/// Builds the record of the group's initializing, initialized and deleting partitions.
+/// Builds the `__consumer_offsets` record that lists a share group's partitions by their status in
+/// the share coordinator: initializing, initialized or being deleted.
 pub(super) fn state(group: &GroupId, state: &StatePartitions) -> CoordinatorRecord {
     let topics = |topics: &ByTopic| {
         let topics = topics.iter().map(|(id, topic)| TopicPartitionsInfo {

@@ -4,15 +4,17 @@ use super::partition_requests::StateBatch;
 use keld_types::Offset;
 use std::collections::BTreeMap;
 
-/// A record's delivery count and delivery state. Of two values, the greater is the more recent: the
-/// count only grows, and so does the state's number for a given count.
+/// The delivery count and delivery state of a record in a share partition. When two values are
+/// compared, the greater is the more recent: the count only grows, and for a given count, so does
+/// the state's numeric code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Delivery {
     count: i16,
     state: i8,
 }
 
-/// Maps the first offset of each range to its exclusive end and its delivery state.
+/// The delivery states of a share partition's records, by offset range. Maps each range's first
+/// offset to its exclusive end offset and its delivery state.
 ///
 /// Ranges do not overlap and adjacent ranges differ, so equal contents always give equal maps.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

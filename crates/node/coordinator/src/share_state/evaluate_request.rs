@@ -17,8 +17,8 @@ pub(super) enum Decision {
     Delete,
 }
 
-/// The result of an operation on a share partition, and the record, if any, that must be committed
-/// before the result is returned.
+/// The share coordinator's result for a request on one share partition. It comes with the log
+/// record, if any, that must be committed before the result is returned.
 pub(super) type Decided = (ShareStateResult, Option<Decision>);
 
 /// The share partition's state and the settings that a request is evaluated against.

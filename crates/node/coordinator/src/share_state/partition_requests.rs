@@ -17,7 +17,8 @@ pub struct SharePartition {
 }
 
 impl fmt::Display for SharePartition {
-    /// Formats `group:topicId:partition`, the key that locates the share coordinator.
+    /// Formats the share partition as `group:topicId:partition`, the key that clients use to find
+    /// its share coordinator.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.group, self.partition)
     }
@@ -40,11 +41,11 @@ pub struct StateBatch {
 /// A share coordinator operation on one share partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShareStateOperation {
-    /// InitializeShareGroupState: creates or resets the state.
+    /// InitializeShareGroupState: creates or resets the share partition's state.
     Initialize {
         /// The share group's epoch, which becomes the share partition's state epoch.
         state_epoch: i32,
-        /// The start offset, or -1 to let the partition leader choose it.
+        /// The share partition's initial start offset, or -1 to let the partition leader choose it.
         start_offset: Offset,
     },
     /// ReadShareGroupState: the partition leader reads the share partition's state, which fences
@@ -65,7 +66,7 @@ pub enum ShareStateOperation {
         leader_epoch: i32,
         /// The share partition's start offset. Delivery of all earlier records is complete.
         start_offset: Offset,
-        /// The number of records from `start_offset` on whose delivery is complete, or -1 if
+        /// The number of records at or after `start_offset` that need no further delivery, or -1 if
         /// unknown.
         delivery_complete_count: i32,
         /// The offset ranges whose delivery state changed since the last write.
@@ -75,12 +76,13 @@ pub enum ShareStateOperation {
     Delete,
 }
 
-/// The result for one share partition. Fields that the operation does not return are meaningless.
+/// The share coordinator's result for one share partition. Only the fields that the request's API
+/// returns are meaningful.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareStateResult {
     /// The error code, or `NONE` on success.
     pub error_code: ErrorCode,
-    /// The error message, if the operation failed.
+    /// The error message, if the share coordinator request failed for this partition.
     pub error_message: Option<Str>,
     /// The share group's epoch at the time the share partition's state was initialized.
     pub state_epoch: i32,
@@ -88,14 +90,16 @@ pub struct ShareStateResult {
     pub leader_epoch: i32,
     /// The share partition start offset, or -1 if unknown.
     pub start_offset: Offset,
-    /// The number of records from `start_offset` on whose delivery is complete, or -1 if unknown.
+    /// The number of records at or after `start_offset` that need no further delivery, or -1 if
+    /// unknown.
     pub delivery_complete_count: i32,
-    /// The state of the delivered records from `start_offset` on.
+    /// The delivery state and delivery count of the share partition's records at or after
+    /// `start_offset`, by offset range.
     pub batches: Vec<StateBatch>,
 }
 
 impl ShareStateResult {
-    /// A successful result without data.
+    /// Creates a share coordinator result that reports success and carries no partition state.
     pub fn done() -> Self {
         Self {
             error_code: ErrorCode::NONE,
@@ -108,7 +112,7 @@ impl ShareStateResult {
         }
     }
 
-    /// A failed result.
+    /// Creates a share coordinator result that reports a failure with `error_code` and `message`.
     pub fn refused(error_code: ErrorCode, message: impl Into<String>) -> Self {
         let error_message = Some(Str::from(message.into()));
         Self { error_code, error_message, ..Self::done() }

@@ -30,7 +30,8 @@ pub(super) enum Change {
     Deleted,
 }
 
-/// Parses a record, or returns the reason it is not understood.
+/// Parses a `__share_group_state` record into the share partition that it belongs to and the change
+/// to its state. On failure, returns the reason.
 pub(super) fn parse(record: &CoordinatorRecord) -> Result<(SharePartition, Change), String> {
     let mut key = record.key.clone();
     match key.try_get_i16() {

@@ -26,7 +26,7 @@ pub enum ShareStateReply {
     Answers(Vec<(TopicIdPartition, ShareStateResult)>),
     /// All `__share_group_state` records before this offset are superseded and can be deleted.
     Redundant(Offset),
-    /// The whole request failed.
+    /// The whole request to the share coordinator failed with this error.
     Error(ErrorCode),
 }
 
@@ -53,7 +53,7 @@ pub struct ShareStateShard {
     pub(super) config: ShareStateConfig,
     pub(super) states: BTreeMap<SharePartition, ShareState>,
     pub(super) deadlines: Deadlines,
-    /// Deleted topics whose state has not been fully removed yet.
+    /// The deleted topics for which some share partition state has not been removed yet.
     pub(super) deleted_topics: BTreeSet<TopicId>,
     is_loading: bool,
     /// The offset of the newest record in this `__share_group_state` partition.
@@ -61,13 +61,14 @@ pub struct ShareStateShard {
     pub(super) writing: PendingWrite,
     replies: Vec<(ReplyToken, ShareStateReply)>,
     appending: Option<PendingWrite>,
-    /// Appends that await commit, in log order, which is also deadline order.
+    /// The appends to `__share_group_state` that the high watermark has not passed yet. They are in
+    /// log order, which is also the order of their timeouts.
     uncommitted: VecDeque<Uncommitted>,
     skipped_records: u64,
 }
 
-/// The records that the current call will append, and the replies that wait for those records to be
-/// committed.
+/// The records that the share coordinator has produced but not yet appended, and the replies that
+/// wait for those records to be committed.
 #[derive(Debug, Default)]
 pub(super) struct PendingWrite {
     pub(super) records: Vec<CoordinatorRecord>,
@@ -252,8 +253,8 @@ impl ShareStateShard {
         answer
     }
 
-    /// Holds back `reply` until all records appended so far, including those of the current call,
-    /// are committed.
+    /// Holds back `reply` until every record that the share coordinator has produced so far is
+    /// committed to the log, including records that are not appended yet.
     fn hold(&mut self, token: ReplyToken, reply: ShareStateReply, now: Now) {
         if !self.writing.records.is_empty() {
             self.writing.held.push((token, reply));
@@ -295,8 +296,8 @@ impl ShareStateShard {
         assert!(!self.is_loading, "the shard is still loading");
     }
 
-    /// Takes the records and replies that the current call has collected, and returns them for the
-    /// driver.
+    /// Returns the log records to append and the replies to send that the current call to the share
+    /// coordinator has collected, and empties those buffers.
     fn step(&mut self) -> ShareStateStep {
         let writing = std::mem::take(&mut self.writing);
         let records = writing.records.clone();

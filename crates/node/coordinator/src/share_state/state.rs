@@ -7,7 +7,8 @@ use keld_types::Offset;
 /// A share partition's complete state, as stored in a snapshot record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Snapshot {
-    /// Incremented for each snapshot of the share partition.
+    /// The sequence number of this snapshot of the share partition's state. It is incremented for
+    /// each new snapshot.
     pub(super) snapshot_epoch: i32,
     pub(super) state_epoch: i32,
     pub(super) leader_epoch: i32,
@@ -40,7 +41,8 @@ pub(super) struct ShareState {
     pub(super) now: Snapshot,
     /// The number of update records since the share partition's latest snapshot.
     pub(super) updates: i32,
-    /// The snapshot's log offset. All older records of this share partition are redundant.
+    /// The offset in `__share_group_state` of the share partition's latest snapshot record. All
+    /// older records of this share partition are redundant.
     pub(super) snapshot_at: Offset,
 }
 

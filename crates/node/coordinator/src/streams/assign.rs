@@ -18,8 +18,9 @@ pub(super) type Changed<'a> =
     (&'a MemberId, &'a MemberInfo, &'a CurrentAssignment, Option<&'a MemberId>);
 
 impl GroupContext<'_> {
-    /// Whether the minimum interval since the group's last assignment has passed. The interval lets
-    /// members that join together share one new assignment.
+    /// Whether the minimum interval since the group's last target assignment has passed, so that a
+    /// new one may be computed. The interval lets members that join together share one new
+    /// assignment.
     pub(super) fn may_assign(&self) -> bool {
         let made_at_ms = self.group.assignment.map_or(0, |known| known.made_at_ms);
         let interval_ms = self.settings.assignment_interval_ms;
@@ -79,7 +80,8 @@ impl GroupContext<'_> {
         targets
     }
 
-    /// Computes the assignment that the initial rebalance delay postponed.
+    /// Computes a streams group's target assignment after the initial rebalance delay has ended,
+    /// and returns the log records that store it.
     pub(crate) fn assign_delayed(&self) -> Vec<CoordinatorRecord> {
         let group = self.group;
         let Some(topology) = group.topology.as_deref().filter(|_| !group.is_empty()) else {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const ASSIGNOR: &str = "sticky";
 
 impl StreamsGroup {
-    /// The name of the group's state.
+    /// The name of the streams group's state, such as `Stable`, as clients see it.
     pub(crate) fn state(&self) -> &'static str {
         let assignment_epoch = self.assignment_epoch();
         let validated = self.epoch.as_ref().map_or(-1, |known| known.validated_topology);

@@ -7,9 +7,9 @@ use crate::record::CoordinatorRecord;
 use keld_types::{GroupId, MemberId};
 
 impl GroupContext<'_> {
-    /// Builds the records that remove a member and bump the group epoch, so that the next heartbeat
-    /// reassigns its tasks. If the group becomes empty, the next member skips the assignment
-    /// interval.
+    /// Builds the records that remove a streams group member and bump the group epoch, so that the
+    /// next heartbeat reassigns its tasks. If the group becomes empty, the next member to join need
+    /// not wait for the minimum interval between assignments.
     pub(crate) fn fence(&self, member: &MemberId) -> Vec<CoordinatorRecord> {
         let group = self.group;
         if !group.has_member(member) {

@@ -31,12 +31,13 @@ const MISSING_CLIENT_TAGS: i8 = 6;
 /// First request version that supports the `MISSING_CLIENT_TAGS` status.
 const TAGS_VERSION: i16 = 1;
 
-/// The result of processing a heartbeat.
+/// The result of a streams group member's heartbeat, including the log records to append and the
+/// internal topics to create.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) member: MemberId,
     pub(crate) response: StreamsGroupHeartbeatResponse,
-    /// Internal topics to create.
+    /// The Kafka Streams internal (repartition and changelog) topics that the broker must create.
     pub(crate) topics: Vec<CreatableTopic>,
     /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
@@ -269,7 +270,8 @@ impl GroupContext<'_> {
         }
     }
 
-    /// Resolves the topology against the cluster's topics. Cached until the topics change.
+    /// Resolves the streams group's topology against the cluster's topics to get its partition and
+    /// task counts. The result is cached until the topics change.
     fn found(
         &self,
         topology: &Topology,
@@ -339,7 +341,8 @@ impl GroupContext<'_> {
         Ok(HeartbeatMember { id, info, current: Cow::Owned(current), replaces })
     }
 
-    /// Looks up a static member and checks that `id` still owns the instance ID.
+    /// Looks up a static group member by `instance_id`, and checks that its member ID is still
+    /// `id`.
     fn known_static_member(&self, id: &MemberId, instance_id: &str) -> Result<&Member, GroupError> {
         let Some((known, member)) = self.group.static_member(instance_id) else {
             let message = format!("Instance id {instance_id} is unknown.");
@@ -382,7 +385,8 @@ impl GroupContext<'_> {
         Ok(vec![record::current(self.id, &id, &current)])
     }
 
-    /// A member's interactive query endpoint with the partitions that it serves.
+    /// Builds the heartbeat response entry that lists a member's Kafka Streams interactive query
+    /// endpoint and the partitions that it serves.
     fn endpoint_partitions(
         &self,
         info: &MemberInfo,
@@ -426,8 +430,9 @@ impl GroupContext<'_> {
     }
 }
 
-/// Fences a member with the wrong epoch. The previous epoch is accepted if the member owns only
-/// assigned tasks, since the response with the new epoch may have been lost.
+/// Checks the member epoch in a heartbeat, and fences the member if it is wrong. The member's
+/// previous epoch is accepted if all tasks that it owns are assigned to it, since the response with
+/// the new epoch may have been lost.
 fn check_epoch(
     current: &CurrentAssignment,
     epoch: i32,

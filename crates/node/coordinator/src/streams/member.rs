@@ -31,7 +31,8 @@ impl Member {
     }
 }
 
-/// A member's metadata. Copied from requests, to avoid pinning large read buffers.
+/// A streams group member's metadata. The fields are copied out of requests, so that they do not
+/// keep large network read buffers alive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberInfo {
     /// `group.instance.id`, set for static members.
@@ -124,11 +125,12 @@ impl MemberInfo {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MemberState {
-    /// The member owns the whole target assignment of its epoch.
+    /// The group member owns all tasks that the target assignment for its epoch gives it.
     Stable,
     /// The member must revoke tasks before it can advance to the next epoch.
     UnrevokedTasks,
-    /// The member waits for tasks that others have not revoked yet.
+    /// The group member waits for tasks of its target assignment that other members have not
+    /// revoked yet.
     UnreleasedTasks,
     /// A member state that this version does not know, because a newer version wrote it.
     Unknown,
@@ -161,7 +163,8 @@ impl Default for CurrentAssignment {
 }
 
 impl CurrentAssignment {
-    /// Whether the member is fully reconciled to `target_epoch`.
+    /// Whether the member has reached `target_epoch` and owns exactly the tasks of its target
+    /// assignment.
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == target_epoch
     }

@@ -20,8 +20,8 @@ pub(super) struct Reconciliation<'a> {
 }
 
 impl Reconciliation<'_> {
-    /// The member's next epoch and tasks on the way to its target assignment. They are unchanged if
-    /// the member cannot advance yet.
+    /// Computes the member's next epoch and tasks on the way to its target assignment. Returns the
+    /// current ones if the member cannot advance yet.
     pub(super) fn next(&self) -> Result<CurrentAssignment, GroupError> {
         let current = self.current;
         Ok(match current.state {
@@ -111,8 +111,9 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Whether `task` is active on any member, or another thread of this member's Kafka Streams
-    /// process holds the task's state.
+    /// Whether this member must wait before it runs `task` as an active task. It must wait while
+    /// the task is active on any member, or is a standby or warm-up task of another thread in the
+    /// same Kafka Streams process.
     fn is_active_taken(&self, task: &Task) -> bool {
         self.holders.runner(task).is_some()
             || self.is_standby_elsewhere(task)

@@ -42,7 +42,8 @@ pub(crate) enum StreamsRecord {
     Topology(Option<Arc<Topology>>),
 }
 
-/// A streams group's epoch, and the inputs whose change bumps it.
+/// A streams group's epoch, with the values that the epoch depends on, such as the group's configs.
+/// A change to any of them bumps the epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupEpoch {
     pub(crate) epoch: i32,
@@ -52,8 +53,8 @@ pub(crate) struct GroupEpoch {
     pub(crate) validated_topology: i32,
     /// The names and values of the group configs that the last task assignment used.
     pub(crate) configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// The epochs of the topology descriptions that Kafka's topology description plugin last stored
-    /// and last failed to store, in that order. Each is -1 if there is none.
+    /// Two topology epochs: that of the last description that Kafka's topology description plugin
+    /// stored, and that of the last one it failed to store. Each is -1 if there is none.
     pub(crate) descriptions: (i32, i32),
 }
 
@@ -69,7 +70,8 @@ impl Default for GroupEpoch {
     }
 }
 
-/// The group epoch that the target assignment was computed for, and when.
+/// The group epoch for which a streams group's target assignment was computed, and the time of that
+/// computation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AssignmentEpoch {
     pub(crate) epoch: i32,
@@ -87,7 +89,8 @@ impl StreamsRecord {
         }
     }
 
-    /// Whether the record is a tombstone, which must not create a missing group.
+    /// Whether this `__consumer_offsets` record is a tombstone. Applying a tombstone must not
+    /// create its group if the group does not exist.
     pub(crate) fn is_removal(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -258,7 +261,7 @@ fn removed(key: Bytes) -> CoordinatorRecord {
     CoordinatorRecord { key, value: None }
 }
 
-/// Builds the group epoch record.
+/// Builds the `__consumer_offsets` record that stores a streams group's epoch.
 pub(super) fn group(group: &GroupId, epoch: &GroupEpoch) -> CoordinatorRecord {
     let configs = epoch.configs.iter().map(|(key, value)| LastAssignmentConfig {
         key: text(key),
@@ -326,7 +329,8 @@ fn assignment_key(group: &GroupId) -> Bytes {
     encode(kind::STREAMS_TARGET_METADATA, &key, 0)
 }
 
-/// Builds the record that marks the target assignment complete for `epoch`.
+/// Builds the `__consumer_offsets` record that marks a streams group's target assignment as
+/// complete for `epoch`.
 pub(super) fn assignment(group: &GroupId, epoch: AssignmentEpoch) -> CoordinatorRecord {
     let value = StreamsGroupTargetAssignmentMetadataValue {
         assignment_epoch: epoch.epoch,

@@ -44,8 +44,9 @@ fn tasks_of(
     tasks.collect()
 }
 
-/// The tasks and members that remain to be balanced, which give the maximum number of tasks per
-/// member. The maximum is recomputed whenever a member reaches it.
+/// The numbers of tasks and group members that the assignor still has to balance. Their ratio,
+/// rounded up, is the maximum number of tasks per member. A member that reaches the maximum is
+/// subtracted along with its tasks.
 #[derive(Debug)]
 struct Quota {
     tasks: usize,
@@ -57,8 +58,8 @@ impl Quota {
         if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) }
     }
 
-    /// Records that a member now has `count` tasks. If that is the maximum per member, the member
-    /// and its tasks are left out when the maximum is recomputed.
+    /// Records that a group member now has `count` tasks. If the member has reached the maximum per
+    /// member, it and its tasks are subtracted from those that remain to be balanced.
     fn filled(&mut self, count: usize) {
         if count == self.each() {
             self.members = self.members.saturating_sub(1);

@@ -23,7 +23,8 @@ pub(crate) type ActiveTasks = BTreeMap<Task, i32>;
 pub(crate) struct Tasks {
     pub(crate) active: TaskSet,
     pub(crate) standby: TaskSet,
-    /// Tasks whose state is restored before they move to this member.
+    /// The member's warm-up tasks, whose state it restores before it takes them over as active
+    /// tasks.
     pub(crate) warmup: TaskSet,
 }
 
@@ -97,7 +98,7 @@ impl<'a> TaskOwners<'a> {
         self.warmup.extend(held.warmup.iter().map(|task| (task, process)));
     }
 
-    /// The process on which `task` is active.
+    /// The ID of the Kafka Streams process that runs `task` as an active task, if any.
     pub(super) fn runner(&self, task: &Task) -> Option<&'a str> {
         self.active.get(task).copied()
     }
@@ -111,12 +112,13 @@ impl<'a> TaskOwners<'a> {
     }
 }
 
-/// The task offsets and end offsets that a member last reported.
+/// The changelog offsets and end offsets of its tasks that a streams group member last reported.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct TaskOffsets {
     pub(super) offsets: BTreeMap<Task, i64>,
     pub(super) ends: BTreeMap<Task, i64>,
 }
 
-/// The reported task offsets of all members. In `Arc`s, because each heartbeat clones the map.
+/// The task offsets that each streams group member reported. The values are in `Arc`s because each
+/// heartbeat clones the map.
 pub(super) type TaskOffsetsByMember = BTreeMap<MemberId, Arc<TaskOffsets>>;

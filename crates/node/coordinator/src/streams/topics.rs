@@ -18,8 +18,8 @@ use std::sync::Arc;
 /// Maximum number of topic names that a status message about a topology lists.
 const SHOWN: usize = 3;
 
-/// The task count of a Kafka Streams subtopology whose source topics exist, and whether it is
-/// stateful.
+/// The task count of a Kafka Streams subtopology, and whether the subtopology is stateful. It is
+/// known once the source topics exist.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Subtopology {
     pub(super) tasks: i32,
@@ -43,15 +43,16 @@ impl TopicProblem {
     }
 }
 
-/// A topology resolved against the cluster's topics.
+/// A Kafka Streams topology combined with the cluster's topic metadata, which gives its partition
+/// counts and missing internal topics.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ResolvedTopology {
-    /// The metadata hash of the topology's topics.
+    /// A hash of the metadata of the topics that the Kafka Streams topology uses.
     pub(super) hash: i64,
     pub(super) subtopologies: BTreeMap<Arc<str>, Subtopology>,
     /// Partition counts of the internal topics.
     pub(super) partitions: BTreeMap<String, i32>,
-    /// Internal topics to create.
+    /// The internal topics of the Kafka Streams topology that do not exist yet and must be created.
     pub(super) missing: Vec<CreatableTopic>,
     pub(super) problem: Option<TopicProblem>,
 }
@@ -64,7 +65,8 @@ impl ResolvedTopology {
     }
 }
 
-/// The reason a topology cannot be resolved.
+/// The reason why the partition counts of a Kafka Streams topology cannot be determined from the
+/// cluster's topics.
 enum ResolveError {
     TopicProblem(TopicProblem),
     GroupError(GroupError),
@@ -80,7 +82,8 @@ fn invalid(message: impl Into<String>) -> ResolveError {
     ResolveError::GroupError(GroupError::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, message))
 }
 
-/// Resolves `topology` against the topics in `cluster`.
+/// Determines the task counts and missing internal topics of a Kafka Streams `topology` from the
+/// topics in `cluster`.
 pub(super) fn find(
     topology: &Topology,
     cluster: &dyn Cluster,
@@ -167,9 +170,9 @@ impl<'a> Resolver<'a> {
         Ok(found)
     }
 
-    /// Determines the partition count of each repartition topic: the count that the application
-    /// set, or else the largest partition count among the input topics of the subtopology that
-    /// writes to it.
+    /// Determines the partition count of each repartition topic. A count that the application set
+    /// is used as is. Any other topic gets the largest partition count among the input topics of
+    /// the subtopology that writes to it.
     fn repartition_counts(&self) -> Result<Counts<'a>, ResolveError> {
         let subtopologies = &self.topology.subtopologies;
         let repartition = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
@@ -213,7 +216,8 @@ impl<'a> Resolver<'a> {
         Ok(counts)
     }
 
-    /// Enforces equal partition counts within a co-partition group.
+    /// Ensures that the topics of a Kafka Streams co-partition group all have the same partition
+    /// count.
     fn copartition(
         &self,
         subtopology: &'a stored::Subtopology,

@@ -19,7 +19,8 @@ const TOPICS_MAX: usize = 10_000;
 
 /// Access to the topics that a topology uses.
 pub(super) trait Topics {
-    /// All input and changelog topics, possibly with duplicates.
+    /// The names of all input and changelog topics of the Kafka Streams topology, possibly with
+    /// duplicates.
     fn topics(&self) -> impl Iterator<Item = &str>;
 
     /// The subtopology that consumes `topic`.

@@ -4,15 +4,16 @@ use super::harness::Entry;
 use keld_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether a simulated compaction treats tombstones, and transaction markers, as old enough to
-/// remove.
+/// Two flags for a simulated compaction: whether tombstones are old enough to remove, and whether
+/// transaction markers are.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Horizon {
     pub(super) tombstones: bool,
     pub(super) markers: bool,
 }
 
-/// Compacts the first `prefix` entries, stopping at the first open transaction.
+/// Simulates log compaction of the first `prefix` entries of `log`. Compaction stops at the first
+/// open transaction.
 pub(super) fn compact(log: &[Entry], prefix: usize, horizon: Horizon) -> Vec<Entry> {
     let prefix = prefix.min(first_open(log));
     let (dirty, rest) = log.split_at(prefix);

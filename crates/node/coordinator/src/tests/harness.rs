@@ -26,9 +26,10 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) log: Vec<Entry>,
     pub(super) next_offset: i64,
-    /// While set, the high watermark does not advance.
+    /// While this is set, the simulated log's high watermark does not advance, so appended records
+    /// stay uncommitted.
     pub(super) holds_commits: bool,
-    /// The error that the next append fails with.
+    /// An error to inject into the next append to the simulated log.
     pub(super) failure: Option<ErrorCode>,
     /// Replies that the test has not consumed yet.
     pub(super) replies: Vec<(ReplyToken, Reply)>,
@@ -129,7 +130,8 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// Runs a TxnOffsetCommit and appends its records as the driver does.
+    /// Sends a TxnOffsetCommit request to the coordinator, and appends the resulting records as the
+    /// broker does.
     pub(super) fn stage(
         &mut self,
         request: &TxnOffsetCommitRequest,

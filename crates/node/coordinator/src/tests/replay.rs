@@ -40,8 +40,8 @@ const GROUPS: [&str; 3] = ["a", "b", "c"];
 const TOPICS: [&str; 2] = ["t", "u"];
 const INSTANCES: [&str; 2] = ["i", "j"];
 
-/// A randomly generated test event. Its numbers are indexes into the groups, members and so on that
-/// exist when it runs, so every sequence of events is valid.
+/// A randomly generated test event. The numbers in it are indexes into the groups or members that
+/// exist when the event runs, so every sequence of events is valid.
 #[derive(Clone, Debug)]
 enum Event {
     Join { group: usize, member: usize, version: i16, instance: Option<usize>, offers: u8 },
@@ -126,13 +126,14 @@ fn event() -> impl Strategy<Value = Event> {
 /// The state of a randomized test run: the simulated coordinator and its clients.
 struct History {
     world: World,
-    /// The member IDs that each group issued, with the last generation each member saw.
+    /// For each test group, the member IDs that the coordinator issued, each with the last
+    /// generation that the member saw.
     members: [Vec<(String, i32)>; 3],
-    /// The consumer protocol clients of each group.
+    /// The simulated consumers of each test group that use the consumer protocol (KIP-848).
     readers: [[TestConsumer; 4]; 3],
     /// The members of each share group.
     sharers: [TestShareGroup; 3],
-    /// The streams threads of each group.
+    /// The simulated Kafka Streams threads of each test group.
     workers: [[TestStreamsThread; 4]; 3],
 }
 
@@ -386,7 +387,8 @@ fn placed(place: usize) -> (TopicName, PartitionIndex) {
     (TopicName::new(TOPICS[place / 2 % TOPICS.len()]), PartitionIndex::new(partition))
 }
 
-/// Compares the live state with replays of the log.
+/// Asserts that the running coordinator's state equals the state rebuilt by replaying its log, with
+/// and without compaction.
 fn check(world: &World, prefix: usize, horizon: Horizon) {
     let unsettled = world.shard.unsettled();
     let live = world.shard.digest(&unsettled);

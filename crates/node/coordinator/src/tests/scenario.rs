@@ -55,7 +55,7 @@ struct Runner {
     logged: usize,
 }
 
-/// The group named by a command's first word. `''` is the empty name.
+/// Returns the group ID in a scenario command's first argument, where `''` stands for the empty ID.
 fn group<'a>(command: &Given<'a>) -> &'a str {
     match command.words.first().copied() {
         Some("''") | None => "",
@@ -451,7 +451,8 @@ impl Runner {
         self.advance("0ms");
     }
 
-    /// `transaction PRODUCER GROUP topic-partition=offset`: injects a transactional commit record.
+    /// Runs the scenario command `transaction PRODUCER GROUP topic-partition=offset`, which injects
+    /// a transactional offset commit record into the log.
     fn transaction(&mut self, command: &Given<'_>) {
         let producer = ProducerId::new(command.words[0].parse().expect("a producer id"));
         let (place, offset) = command.words[2].split_once('=').expect("topic-partition=offset");
@@ -501,8 +502,8 @@ impl Runner {
         self.world.stage(&request, command.number("v").unwrap_or(5), producer);
     }
 
-    /// `modern PROTOCOL GROUP epoch=E assigned=E members=name:epoch,...`: injects a group's records
-    /// in Kafka's format.
+    /// Runs the scenario command `modern PROTOCOL GROUP epoch=E assigned=E members=name:epoch,...`,
+    /// which injects a group's records into the log in Kafka's format.
     fn modern(&mut self, command: &Given<'_>) {
         let (metadata, target, member, current) = match command.words[0] {
             "consumer" => (3, 6, 5, 8),
@@ -557,7 +558,8 @@ impl Runner {
         }
     }
 
-    /// Prints the records appended since the last call.
+    /// Adds to the scenario's output the records that the group coordinator appended since this
+    /// method was last called.
     fn log(&mut self) {
         use super::harness::Entry;
         let entries = self.world.log[self.logged..].to_vec();
@@ -754,7 +756,8 @@ fn hex(text: &str) -> Vec<u8> {
     digits.map(|pair| u8::from_str_radix(pair, 16).expect("hexadecimal")).collect()
 }
 
-/// Encodes the value of a metadata record type that begins with an epoch.
+/// Encodes the value of a `__consumer_offsets` record of type `record_type`, whose first field is
+/// `epoch`.
 fn epoch_value(epoch: i32, record_type: i16) -> Bytes {
     let mut value = vec![0, 0];
     value.extend(epoch.to_be_bytes());

@@ -57,10 +57,11 @@ pub(super) fn end(
 }
 
 enum Outcome {
-    /// The transaction starts to end: this `PrepareCommit` or `PrepareAbort` state must be written
-    /// to the log.
+    /// The commit or abort begins. Holds the `PrepareCommit` or `PrepareAbort` transaction state
+    /// that must be written to the log.
     Begins(Box<Transaction>),
-    /// An earlier request already completed the transaction.
+    /// An earlier EndTxn request already completed the transaction. Holds the producer ID and epoch
+    /// to reply with.
     IsDone(Producer),
     /// The producer's epochs are exhausted, so a new producer ID is needed.
     NeedsProducerId,
@@ -139,8 +140,8 @@ fn end_v2(
     })))
 }
 
-/// Whether `producer` is the producer ID and epoch that the last EndTxn request replaced, which
-/// identifies a retry of that request.
+/// Whether an EndTxn request from `producer` is a retry. A retry carries the producer ID and epoch
+/// that the previous EndTxn request replaced.
 fn is_before(producer: Producer, current: &Transaction) -> bool {
     let now = current.producer;
     let has_bumped = producer.id == now.id && after(producer.epoch) == now.epoch;

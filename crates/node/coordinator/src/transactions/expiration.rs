@@ -35,7 +35,8 @@ impl TransactionShard {
         None
     }
 
-    /// Aborts timed-out transactions. Returns `false` if more remain.
+    /// Aborts timed-out transactions, as many as fit in one log append. Returns `false` if more
+    /// remain.
     fn abort_overdue(&mut self, now: Now) -> bool {
         let is_overdue = |id: &&TransactionalId| {
             self.transactions.get(*id).is_some_and(|it| {
@@ -61,7 +62,8 @@ impl TransactionShard {
         true
     }
 
-    /// Deletes expired transactional IDs. Returns `false` if more remain.
+    /// Deletes expired transactional IDs, as many as fit in one log append. Returns `false` if more
+    /// remain.
     fn remove_expired(&mut self, now: Now) -> bool {
         let newest_ms = now.wall_ms.saturating_sub(self.config.id_expiration_ms);
         let is_expired = |status, updated_ms| {

@@ -31,8 +31,8 @@ pub struct PendingMarkers {
     /// The transactions whose markers the caller must write and then report with
     /// [`crate::TransactionShard::markers_written`].
     pub ended: Vec<EndedTransaction>,
-    /// A timed-out transaction needs a new producer ID to be aborted. Supply one with
-    /// [`crate::TransactionShard::take_producer_id`].
+    /// Whether the coordinator needs an unused producer ID in order to abort a timed-out
+    /// transaction. The caller supplies one with [`crate::TransactionShard::take_producer_id`].
     pub needs_producer_id: bool,
 }
 

@@ -11,9 +11,10 @@ pub type PartitionVerdict = (TopicPartition, ErrorCode);
 /// The transaction coordinator's reply to one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionReply {
-    /// The operation succeeded and has no result.
+    /// The request to the transaction coordinator succeeded, and there is no response data.
     Done,
-    /// The producer ID and epoch to continue with, after InitProducerId or EndTxn.
+    /// The producer ID and epoch that the producer must use from now on, in reply to InitProducerId
+    /// or EndTxn.
     Producer(Producer),
     /// For each requested partition, whether it is part of the producer's transaction, as an error
     /// code.
@@ -23,7 +24,7 @@ pub enum TransactionReply {
     NeedsProducerId,
     /// The transaction markers to write, in reply to `TransactionShard::fetch_pending_markers`.
     PendingMarkers(PendingMarkers),
-    /// The request failed.
+    /// The request to the transaction coordinator failed with this error.
     Error(ErrorCode),
 }
 

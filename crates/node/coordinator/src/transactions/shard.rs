@@ -46,35 +46,37 @@ pub struct TransactionShard {
     pub(super) ongoing: BTreeSet<TransactionalId>,
     pub(super) deadlines: Deadlines,
     is_loading: bool,
-    /// The offset of the last replayed record.
+    /// The offset of the last `__transaction_state` record that was replayed while the coordinator
+    /// loaded its state.
     loaded: Option<Offset>,
     pub(super) writing: PendingWrite,
     replies: Vec<(ReplyToken, TransactionReply)>,
     appending: Option<PendingWrite>,
-    /// Appends that await commit, in log order.
+    /// The appends to `__transaction_state` that the high watermark has not passed yet, in log
+    /// order.
     uncommitted: VecDeque<Uncommitted>,
     pending_markers: PendingMarkers,
-    /// The reply token of the driver's request for transaction markers to write, while that request
-    /// waits for work.
+    /// The reply token of the broker's pending `fetch_pending_markers` call, which is answered once
+    /// there are transaction markers to write.
     marker_request: Option<ReplyToken>,
     /// A spare producer ID, for aborting a timed-out transaction whose epochs are exhausted.
     pub(super) spare_producer_id: Option<ProducerId>,
     skipped_records: u64,
 }
 
-/// The records that the current call will append, and the replies that wait for those records to be
-/// committed.
+/// The records that the transaction coordinator has produced but not yet appended, and the replies
+/// that wait for those records to be committed.
 #[derive(Debug, Default)]
 pub(super) struct PendingWrite {
     records: Vec<CoordinatorRecord>,
-    /// The transactional IDs in `records`, each with its producer's previous epoch (`last_epoch`),
-    /// which the log records do not store.
+    /// The previous producer epoch (`last_epoch`) of each transactional ID that has a record in
+    /// this append. It is kept here because the log records do not store it.
     last_epochs: Vec<(TransactionalId, ProducerEpoch)>,
     held: Vec<(ReplyToken, TransactionReply)>,
 }
 
 impl PendingWrite {
-    /// Total size of the records in bytes.
+    /// The total size in bytes of the log records that are waiting to be appended.
     pub(super) fn length(&self) -> usize {
         self.records.iter().map(CoordinatorRecord::length).sum()
     }
@@ -296,8 +298,8 @@ impl TransactionShard {
         self.carry_out(decision, token)
     }
 
-    /// Registers the driver's request for transaction markers to write. The reply for `token` is
-    /// sent when there is work to do.
+    /// Asks the coordinator for transaction markers that the broker must write. Like a long poll,
+    /// the reply for `token` is held until there is work to do.
     pub fn fetch_pending_markers(&mut self, token: ReplyToken) -> TransactionStep {
         if let Some(before) = self.marker_request.replace(token) {
             self.replies
@@ -398,8 +400,8 @@ impl TransactionShard {
         self.pending_markers.needs_producer_id = true;
     }
 
-    /// Takes the records and replies that the current call has collected, and returns them for the
-    /// driver.
+    /// Returns the log records to append and the replies to send that the current call to the
+    /// transaction coordinator has collected, and empties those buffers.
     pub(super) fn step(&mut self) -> TransactionStep {
         if !self.pending_markers.is_empty()
             && let Some(marker_request) = self.marker_request.take()

@@ -66,9 +66,9 @@ pub enum TransactionStatus {
     PrepareCommit,
     /// The transaction will abort, and its markers are being written.
     PrepareAbort,
-    /// Every partition has its commit marker.
+    /// The transaction is committed: every partition in it has received its commit marker.
     CompleteCommit,
-    /// Every partition has its abort marker.
+    /// The transaction is aborted: every partition in it has received its abort marker.
     CompleteAbort,
 }
 
@@ -136,7 +136,8 @@ pub struct TransactionInfo {
 /// Kafka uses the same value.
 pub const NEVER_MS: i32 = i32::MAX;
 
-/// The state of a transactional ID. Everything but `last_epoch` comes from its newest record.
+/// The state of a transactional ID. Every field except `last_epoch` is stored in the ID's newest
+/// `__transaction_state` record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Transaction {
     pub(super) producer: Producer,
@@ -146,15 +147,16 @@ pub(super) struct Transaction {
     /// The producer ID that replaces the current one when the transaction completes, if the current
     /// ID has run out of epochs.
     pub(super) next_id: ProducerId,
-    /// The same producer's previous epoch, used to recognize retries. Kafka's record does not store
-    /// it, so it is lost on coordinator failover.
+    /// The producer's epoch before its last epoch bump, used to recognize retried requests. Kafka's
+    /// record does not store it, so it is lost on coordinator failover.
     pub(super) last_epoch: ProducerEpoch,
     pub(super) timeout_ms: i32,
     pub(super) status: TransactionStatus,
     pub(super) partitions: BTreeSet<TopicPartition>,
     pub(super) started_ms: i64,
     pub(super) updated_ms: i64,
-    /// The transaction version of the client that caused this state.
+    /// The transaction protocol version of the client request that put the transaction in its
+    /// current state.
     pub(super) version: TransactionVersion,
 }
 
@@ -162,7 +164,8 @@ pub(super) struct Transaction {
 /// producer.
 const EPOCH_LAST: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
-/// Whether a producer with `epoch` has exhausted its epochs.
+/// Whether a producer with `epoch` has no higher producer epoch left to use, so that it needs a new
+/// producer ID.
 pub(super) fn is_exhausted(epoch: ProducerEpoch) -> bool {
     epoch >= EPOCH_LAST
 }
@@ -194,7 +197,8 @@ impl Transaction {
         }
     }
 
-    /// The producer ID and epoch that apply once the transaction is complete.
+    /// The producer ID and epoch that the transactional ID will have once the transaction's commit
+    /// or abort is complete.
     pub(super) fn completed_producer(&self) -> Producer {
         if self.version == TransactionVersion::V2 && self.next_id != ProducerId::NONE {
             Producer { id: self.next_id, epoch: ProducerEpoch::new(0) }
@@ -203,9 +207,9 @@ impl Transaction {
         }
     }
 
-    /// Aborts the open transaction on the coordinator's initiative and fences its producer. Returns
-    /// `None` if the producer has run out of epochs and needs a new producer ID, but `fresh` is
-    /// `None`.
+    /// Returns the state in which the coordinator aborts the open transaction and fences its
+    /// producer. A producer that has run out of epochs needs the unused producer ID `fresh`.
+    /// Returns `None` if that ID is needed but missing.
     pub(super) fn fence(
         &self,
         version: TransactionVersion,
@@ -248,8 +252,10 @@ impl Transaction {
 /// and what to reply.
 #[derive(Debug)]
 pub(super) enum Decision {
-    /// Write a new state and reply once it is committed.
+    /// Write this new transaction state to `__transaction_state`, and send the reply once the
+    /// record is committed.
     Write(TransactionalId, Box<Transaction>, super::TransactionReply),
-    /// Reply once all earlier writes are committed.
+    /// Write nothing, and send this reply once all earlier writes to `__transaction_state` are
+    /// committed.
     Answer(super::TransactionReply),
 }

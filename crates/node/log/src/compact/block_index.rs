@@ -20,19 +20,21 @@ struct RecordMark {
     offset_delta: i32,
 }
 
-/// An index of one compressed batch: where its compression blocks end, and which records lie at
-/// those boundaries. Compaction uses it to decompress only the blocks that it needs.
+/// An index of one compressed record batch: where each of its independently compressed blocks ends,
+/// and which records lie at those boundaries. Compaction uses it to decompress only the blocks that
+/// it needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct BlockIndex {
     base: Offset,
     /// The end position of each compression block, in bytes into the decompressed batch.
     ends: Box<[u32]>,
-    /// The records at the compression block boundaries, in increasing offset order.
+    /// The positions and offset deltas of the records at the boundaries between a batch's
+    /// compression blocks, in increasing offset order.
     marks: Box<[RecordMark]>,
 }
 
-/// The per-batch indexes of compression blocks that compaction's first pass keeps for its second
-/// pass, oldest batch first.
+/// The indexes of compression blocks for several record batches, oldest batch first. Compaction
+/// builds them while it maps keys, and uses them later while it rewrites the segments.
 #[derive(Debug, Default)]
 pub(crate) struct BlockIndexes {
     held: VecDeque<BlockIndex>,
@@ -51,18 +53,21 @@ struct BlockIndexBuilder {
     is_good: bool,
 }
 
-/// The parts of a batch that must be decompressed.
+/// The byte ranges and compression blocks of a record batch that compaction must decompress to read
+/// the records that it retains.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SelectedRanges {
-    /// Ranges of whole records in the decompressed batch that cover all retained records.
+    /// The byte ranges of the decompressed batch that compaction must read. Each holds only whole
+    /// records, and together they cover all records to retain.
     pub(crate) records: Vec<Range<usize>>,
-    /// Every compression block of the batch, each flagged if it must be decompressed to read the
-    /// ranges in `records`.
+    /// All compression blocks of the record batch. A flag on each says whether compaction must
+    /// decompress it to read the records to retain.
     pub(crate) pieces: Vec<Piece>,
 }
 
 impl BlockIndexes {
-    /// Creates an empty collection of block indexes that uses at most `bytes_max` bytes of memory.
+    /// Creates an empty store for the indexes of record batches' compression blocks. It uses at
+    /// most `bytes_max` bytes of memory.
     pub(crate) fn new(bytes_max: u64) -> Self {
         let bytes_left = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         Self { bytes_left, ..Self::default() }
@@ -88,8 +93,8 @@ impl BlockIndexes {
         }
     }
 
-    /// Finishes indexing a batch, and stores its block index if that is usable and fits the memory
-    /// limit.
+    /// Finishes indexing the compression blocks of a record batch. The index is stored if it is
+    /// usable and fits the memory limit.
     pub(crate) fn end(&mut self, header: &BatchHeader) {
         let BlockIndexBuilder { ends, marks, is_good, last_delta, .. } = &self.builder;
         let bytes =
@@ -105,8 +110,8 @@ impl BlockIndexes {
         }
     }
 
-    /// Removes and returns the block index of the batch with `header`, if stored. Discards the
-    /// indexes of earlier batches.
+    /// Removes and returns the index of compression blocks for the record batch with `header`, if
+    /// one is stored. Discards the indexes of earlier batches.
     pub(crate) fn take(&mut self, header: &BatchHeader) -> Option<BlockIndex> {
         while self.held.front().is_some_and(|block_index| block_index.base < header.base_offset) {
             self.held.pop_front();

@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-/// A producer's last batch and epoch, which compaction must preserve.
+/// A producer's epoch and the offset of its last data batch in the log. Compaction must preserve
+/// both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LastOfProducer {
     /// The last offset of the producer's last data batch, if known.
@@ -32,11 +33,11 @@ pub(crate) struct LastOfProducer {
 pub(crate) struct FilterRules {
     pub(crate) map: KeyMap,
     pub(crate) retained: Option<RetainedOffsets>,
-    /// The exclusive end offset of the not yet compacted records whose keys were added to the key
-    /// map.
+    /// The exclusive end offset of the records whose keys compaction has added to its map from key
+    /// to newest offset.
     pub(crate) mapped_end: Offset,
-    /// The exclusive end offset of the range being compacted. A batch that ends here is retained,
-    /// at least as an empty batch.
+    /// The exclusive end offset of the range being compacted. Compaction never drops the batch that
+    /// ends at this offset, but keeps at least its header.
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
     pub(crate) now_ms: i64,
@@ -47,17 +48,18 @@ pub(crate) struct FilterRules {
 /// state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
-    /// Drop the batch.
+    /// Compaction drops the whole record batch.
     Drop,
-    /// Copy the batch unchanged.
+    /// Compaction copies the record batch to its output unchanged.
     Copy,
-    /// Retain only the batch header and drop all records.
+    /// Compaction drops all records of the batch and keeps only the batch header.
     Empty,
-    /// Filter the batch record by record.
+    /// Compaction examines each record of the batch, and uses this filter to decide whether to keep
+    /// it.
     RecordFilter(RecordFilter),
 }
 
-/// How to filter the records of a batch.
+/// The rules by which compaction selects the records to keep from one record batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RecordFilter {
     which: Selection,
@@ -95,7 +97,8 @@ impl From<IfEmpty> for Decision {
 /// another.
 #[derive(Debug, Default)]
 pub(crate) struct FilterBuffers {
-    /// Byte ranges of consecutive retained records.
+    /// The byte ranges of the decompressed batch that compaction keeps. Each covers a run of
+    /// consecutive records.
     runs: Vec<Range<usize>>,
     records: Vec<u8>,
     pub(crate) counts: RecordCounts,
@@ -105,26 +108,27 @@ pub(crate) struct FilterBuffers {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Payload<'a> {
     pub(crate) bytes: &'a [u8],
-    /// The ranges of `bytes` that hold records. The remaining bytes are unspecified.
+    /// The byte ranges of a partly or fully decompressed batch (`bytes`) that hold valid records.
+    /// The bytes outside these ranges are unspecified.
     pub(crate) ranges: &'a [Range<usize>],
     /// Whether the decompressed byte ranges cover every record of the batch.
     pub(crate) is_whole: bool,
 }
 
-/// The result of filtering a batch's records.
+/// The result of compaction's record-by-record filtering of one batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FilterOutcome {
-    /// The batch's records need no rewrite, so the contained decision applies to the batch as a
-    /// whole.
+    /// Compaction does not need to rewrite the batch's records. Holds the action to take for the
+    /// whole batch, such as copying or dropping it.
     Decided(Decision),
     /// The batch was rewritten and appended to the output buffer. Holds the new batch header.
     Written(BatchHeader),
 }
 
-/// An error while filtering a batch.
+/// An error that occurred while compaction filtered the records of a batch.
 #[derive(Debug)]
 pub(crate) enum FilterError {
-    /// The records are malformed.
+    /// The batch that is being compacted contains malformed records.
     Records,
     /// The rewritten batch could not be compressed or is too large.
     Build(String),
@@ -142,19 +146,21 @@ impl From<io::Error> for FilterError {
     }
 }
 
-/// Record counters of a compaction.
+/// The numbers of records that a compaction has read, kept, and dropped for having no key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RecordCounts {
     pub(crate) read: u64,
     pub(crate) kept: u64,
-    /// Records without a key. They are dropped because nothing can ever replace them.
+    /// The number of records without a key. Compaction drops them because no later record can ever
+    /// replace them.
     pub(crate) keyless: u64,
 }
 
 impl FilterRules {
-    /// Decides from the header alone whether compaction drops, copies, empties or filters a batch.
-    /// `is_discardable` means that the batch is aborted data or an obsolete transaction marker.
-    /// `ends_group` means that it is the last batch of the output segment.
+    /// Decides, without reading a batch's records, whether compaction drops it, copies it, keeps
+    /// only its header or filters its records. `is_discardable` means that the batch is aborted
+    /// data or an obsolete transaction marker. `ends_group` means that it is the last batch of the
+    /// output segment.
     pub(crate) fn decide(
         &self,
         header: &BatchHeader,
@@ -316,7 +322,8 @@ impl FilterRules {
 }
 
 impl FilterBuffers {
-    /// Concatenates the retained records, rebasing their timestamps if the base timestamp changed.
+    /// Concatenates the records of a batch that compaction retains. If the batch's base timestamp
+    /// changed, their timestamp deltas are adjusted to it.
     fn collect(
         &mut self,
         old: &BatchHeader,

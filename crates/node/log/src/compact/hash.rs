@@ -10,15 +10,16 @@ pub(crate) type Secret = [u8; 16];
 /// A 128-bit identifier of a record key: the key itself if short, otherwise its hash.
 pub(crate) type KeyId = [u64; 2];
 
-/// Length in bytes of the longest record key that a 16-byte `KeyId` stores unhashed. The sixteenth
-/// byte holds the key's length.
+/// The maximum length in bytes of a record key that compaction stores as is, without hashing, in
+/// its 16-byte key identifier. The sixteenth byte holds the key's length.
 const WHOLE_BYTES_MAX: usize = 15;
 
-/// The value of a `KeyId`'s length byte which marks that the ID is a hash and not the record key
-/// itself.
+/// The value of the length byte in a 16-byte key identifier (`KeyId`) when the identifier holds a
+/// hash instead of the record key itself.
 const HASHED: u64 = 0xff << 56;
 
-/// SipHash compression and finalization rounds. SipHash-1-3 is sufficient for hash tables.
+/// The numbers of SipHash compression rounds and finalization rounds used to hash record keys.
+/// SipHash-1-3 is sufficient for hash tables.
 const ROUNDS: (u32, u32) = (1, 3);
 
 /// Returns the 128-bit identifier of a record key: the key itself if it has at most 15 bytes,

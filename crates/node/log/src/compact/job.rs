@@ -36,29 +36,29 @@ use std::sync::atomic::AtomicBool;
 
 /// Minimum size in bytes of the buffer with which compaction reads segments.
 const CHUNK_BYTES_MIN: usize = 64 << 10;
-/// Limits the memory for compaction's indexes of compression blocks to the key map's memory budget
-/// divided by this number, on top of that budget. With a 128 MiB key map, that covers 12 GB of
-/// records in 64 KiB blocks.
+/// Sets the memory limit for compaction's indexes of compression blocks: the memory budget of the
+/// key-to-offset map divided by this number. The indexes come on top of that budget. With a 128 MiB
+/// map, they cover 12 GB of records in 64 KiB blocks.
 const BLOCK_INDEX_DIVISOR: u64 = 32;
 
 #[derive(Debug)]
 enum Stage {
     Begin,
-    /// Compaction's first pass: building the map from each key to its newest offset, from the
-    /// records that are not compacted yet.
+    /// Compaction is in its first pass. It reads the records that are not compacted yet, and maps
+    /// each key to its newest offset.
     Map,
     /// Compaction's second pass: rewriting a group of segments into one, without the obsolete
     /// records.
     Filter(Box<Filtering>),
-    /// The compaction waits for the log to perform the next file rename that swaps in a compacted
-    /// segment.
+    /// Compaction has written a new segment, and waits for the partition log to perform the next of
+    /// the file renames that put it in place.
     Commit {
         group: usize,
         cleaned: Box<CleanedSegment>,
         swap_step: SwapStep,
     },
-    /// A file rename that swaps in a compacted segment is done, and the partition directory must be
-    /// synced.
+    /// Compaction must sync the partition directory, to make durable a file rename that puts a
+    /// compacted segment in place.
     Sync {
         group: usize,
         cleaned: Box<CleanedSegment>,
@@ -72,8 +72,8 @@ enum Stage {
 struct Filtering {
     group: usize,
     output: SegmentWriter,
-    /// The index, among the compaction's input segments, of the last non-empty one in the group
-    /// being rewritten.
+    /// The last non-empty segment among those that are being merged into the current output
+    /// segment, as an index into the compaction's input segments.
     last: Option<usize>,
 }
 
@@ -84,8 +84,8 @@ pub struct Compaction {
     stage: Stage,
     rules: FilterRules,
     transactions: Transactions,
-    /// A copy of the transaction state from before compaction's first pass, restored for the second
-    /// pass.
+    /// A copy of compaction's tracker of open and aborted transactions, taken before the first pass
+    /// over the log. The second pass starts again from this copy.
     fresh_transactions: Transactions,
     groups: Vec<Range<usize>>,
     reader: BatchReader,
@@ -128,7 +128,7 @@ impl Compaction {
         &self.plan.partition
     }
 
-    /// Statistics of the work done so far.
+    /// Returns the byte and record counts of this compaction so far.
     pub fn stats(&self) -> CompactStats {
         let RecordCounts { read, kept, keyless } = self.scratch.counts;
         CompactStats {
@@ -139,7 +139,8 @@ impl Compaction {
         }
     }
 
-    /// The start and exclusive end offset of the dirty range that this compaction covers.
+    /// Returns the start offset and exclusive end offset of the dirty (not yet compacted) records
+    /// that this compaction covers.
     pub fn dirty_range(&self) -> (Offset, Offset) {
         (self.plan.first_dirty, self.rules.mapped_end)
     }
@@ -148,8 +149,8 @@ impl Compaction {
         Arc::ptr_eq(&self.plan.is_cancelled, token)
     }
 
-    /// The file rename that the compaction is waiting for, if any, with the compacted segment that
-    /// it swaps in.
+    /// Returns the file rename that the partition log must perform next for this compaction, if
+    /// any, and the compacted segment that it applies to.
     pub(crate) fn swap_step(&self) -> Option<(SwapStep, &CleanedSegment)> {
         match &self.stage {
             Stage::Commit { cleaned, swap_step, .. } => Some((*swap_step, cleaned)),
@@ -245,8 +246,8 @@ impl Compaction {
         Ok(Step::Worked { bytes: 0 })
     }
 
-    /// Removes `.cleaned` files left by an interrupted compaction. Startup would treat them as a
-    /// sign that the `.swap` files are incomplete.
+    /// Removes `.cleaned` files that an interrupted compaction left behind. If they stayed,
+    /// recovery after a restart would wrongly treat this compaction's `.swap` files as incomplete.
     fn remove_leftovers(&self) -> Result<(), CompactError> {
         let CompactionPlan { shared, dir, .. } = &self.plan;
         let entries = match shared.disk.list(dir) {
@@ -264,8 +265,9 @@ impl Compaction {
         Ok(())
     }
 
-    /// Runs one step of compaction's first pass: adds record keys to the key map until the step's
-    /// byte budget is spent, the dirty range ends or the map is full.
+    /// Runs one step of compaction's first pass, which maps each record key to its newest offset.
+    /// The step ends when it has read its share of bytes, when no uncompacted records remain, or
+    /// when the map is full.
     fn map(&mut self) -> Result<Step, CompactError> {
         let mut bytes = 0;
         while bytes < self.step_bytes {
@@ -397,8 +399,9 @@ impl Compaction {
         Ok(Step::Worked { bytes: 0 })
     }
 
-    /// Runs one step of compaction's second pass: writes retained batches until the step's byte
-    /// budget is spent or the current group of segments ends.
+    /// Runs one step of compaction's second pass, which writes the retained batches to a new
+    /// segment. The step ends when it has processed its share of bytes, or when the input segments
+    /// for that new segment are exhausted.
     fn filter(&mut self, mut filtering: Box<Filtering>) -> Result<Step, CompactError> {
         let result = self.filter_some(&mut filtering);
         let base = filtering.output.base();
@@ -487,7 +490,8 @@ impl Compaction {
         self.push(&kept, output)
     }
 
-    /// Filters the records of a batch, decompressing as few of them as possible.
+    /// Removes the obsolete records from one batch during compaction, decompressing as little of
+    /// the batch as possible.
     fn filter_records(
         &mut self,
         source: &SourceSegment,

@@ -11,15 +11,16 @@ use keld_types::Offset;
 /// Size in bytes of one entry of compaction's key map: 16 for the key's identifier and 8 for the
 /// offset.
 pub(crate) const ENTRY_BYTES: u64 = 24;
-/// Number of inserts into the key map that are applied together, so that their CPU cache misses
-/// overlap.
+/// The number of inserts that compaction's key-to-offset hash map buffers and then applies
+/// together, so that their CPU cache misses overlap.
 const INSERT_BATCH: usize = 16;
 /// Initial number of slots in each shard of compaction's key map.
 const SHARD_SLOTS_MIN: usize = 64;
-/// Base-2 logarithm of the number of shards in a large key map.
+/// Base-2 logarithm of the number of shards (separate hash tables) into which compaction splits a
+/// large key-to-offset map.
 const SHARD_BITS: u32 = 6;
-/// Minimum capacity in slots at which the key map is split into shards. A smaller map has a single
-/// shard.
+/// Minimum capacity, in hash table slots, at which compaction's key-to-offset map is split into
+/// shards. A smaller map has a single shard.
 const SHARDED_SLOTS_MIN: u64 = 1 << 17;
 
 /// The offset of a key's newest record, and whether that record is a tombstone.
@@ -29,11 +30,11 @@ pub(crate) struct NewestRecord {
     pub(crate) is_tombstone: bool,
 }
 
-/// The key map is full.
+/// The error returned when compaction's key-to-offset map has no room for another key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MapFull;
 
-/// A buffered insert into the key map.
+/// An insert into compaction's key-to-offset map that is buffered and not yet applied.
 #[derive(Clone, Copy, Debug)]
 struct PendingInsert {
     id: KeyId,
@@ -57,8 +58,9 @@ pub(crate) struct KeyMap {
 
 #[derive(Debug, Default)]
 struct Shard {
-    /// Each slot is a [`KeyId`] and a nonzero encoding of [`NewestRecord`]. Plain integer arrays let the
-    /// allocator return untouched zero pages.
+    /// The hash table's slots. Each holds a [`KeyId`] and a nonzero encoding of [`NewestRecord`],
+    /// or zeros if it is free. They are plain integer arrays so that the allocator can return
+    /// untouched zero pages.
     slots: Vec<[u64; 3]>,
     keys: usize,
 }
@@ -83,8 +85,8 @@ impl Shard {
         usize::try_from(start).unwrap_or(0)
     }
 
-    /// Returns the index of the slot that holds the key `id`, or of the free slot for it. Returns
-    /// `None` if this shard of the hash table is full.
+    /// Returns the index of the hash table slot that holds the key `id`, or else of the free slot
+    /// where it belongs. Returns `None` if the key is absent and the table is full.
     #[inline]
     fn find(&self, id: KeyId, cursor: u64) -> Option<usize> {
         let length = self.slots.len();
@@ -124,15 +126,16 @@ impl KeyMap {
         Self { secret, pending, shards, load_factor, shards_count, slots: 0, slots_max, keys: 0 }
     }
 
-    /// Buffers an insert, which is applied no later than the next [`flush`](Self::flush). Offsets
-    /// must be inserted in increasing order.
+    /// Records `newest` as the newest record of `key`. The insert is buffered, and is applied no
+    /// later than the next [`flush`](Self::flush). Offsets must be inserted in increasing order.
     pub(crate) fn put(&mut self, key: &[u8], newest: NewestRecord) -> Result<(), MapFull> {
         let id = id_of(&self.secret, key);
         self.pending.push(PendingInsert { id, cursor: slot_hash(&self.secret, id), newest });
         if self.pending.len() < INSERT_BATCH { Ok(()) } else { self.flush() }
     }
 
-    /// Applies the buffered inserts. On [`MapFull`], only some of them have been applied.
+    /// Applies the buffered inserts to compaction's key-to-offset map. On [`MapFull`], only some of
+    /// them have been applied.
     pub(crate) fn flush(&mut self) -> Result<(), MapFull> {
         let mut pending = std::mem::take(&mut self.pending);
         // Prefetch the slots. These loads run in parallel, but the probes below would stall one by
@@ -167,7 +170,8 @@ impl KeyMap {
         self.put_one(pending)
     }
 
-    /// Returns the newest record of a key. Ignores inserts that are still buffered.
+    /// Returns the offset and tombstone flag of the newest record with `key`. Inserts that are
+    /// still buffered are not seen.
     pub(crate) fn get(&self, key: &[u8]) -> Option<NewestRecord> {
         let id = id_of(&self.secret, key);
         let cursor = slot_hash(&self.secret, id);

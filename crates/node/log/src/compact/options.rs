@@ -6,26 +6,27 @@ pub struct CompactOptions {
     /// Memory limit in bytes for compaction's map from key to newest offset: this cleaner thread's
     /// share of `log.cleaner.dedupe.buffer.size`.
     pub map_bytes_max: u64,
-    /// `log.cleaner.io.buffer.load.factor`: the fraction of the key map's slots that compaction may
-    /// fill.
+    /// `log.cleaner.io.buffer.load.factor`: the fraction of the slots in its key-to-offset hash map
+    /// that compaction may fill.
     pub load_factor: f64,
     /// Size in bytes of compaction's read buffer: this cleaner thread's share of
     /// `log.cleaner.io.buffer.size`.
     pub buffer_bytes: usize,
     /// Bytes that one compaction step reads and writes before returning to the caller.
     pub step_bytes: u64,
-    /// A random hash key, which prevents producers from constructing key collisions.
+    /// A random secret with which compaction hashes record keys, so that producers cannot construct
+    /// colliding keys.
     pub secret: [u8; 16],
-    /// Wall-clock time in milliseconds.
+    /// The current time in Unix milliseconds.
     pub now_ms: i64,
 }
 
 /// The result of one compaction step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The step made progress, and more steps follow.
+    /// The compaction made progress but is not finished, so the caller must run another step.
     Worked {
-        /// Bytes read and written by the step.
+        /// The number of bytes that this compaction step read and wrote.
         bytes: u64,
     },
     /// The caller must now call `PartitionLog::commit_compaction` to rename files.
@@ -49,7 +50,7 @@ pub struct CompactStats {
     pub records_read: u64,
     /// The number of individually examined records (`records_read`) that compaction retained.
     pub records_kept: u64,
-    /// Records without a key, which were dropped.
+    /// The number of records that compaction dropped because they have no key.
     pub keyless_records: u64,
     /// The number of distinct keys in the dirty (not yet compacted) range of the log.
     pub keys: u64,

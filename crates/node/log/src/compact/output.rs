@@ -21,14 +21,14 @@ const WRITE_BYTES: usize = 256 << 10;
 const SYNC_BYTES: u64 = 32 << 20;
 /// Bytes written to a compacted segment between two checks of the free disk space.
 const ASK_BYTES: u64 = 16 << 20;
-/// The disk space that compaction leaves free is capped at the volume's size divided by this
-/// number, as it is for appends.
+/// Caps the disk space that compaction must leave free at the volume's size divided by this number.
+/// Appends to the log use the same cap.
 const RESERVE_DIVISOR: u64 = 20;
 /// Maximum size of a compacted segment in bytes, because positions in a segment are 31 bits wide in
 /// Kafka.
 const SIZE_MAX: u64 = i32::MAX as u64;
 
-/// The batch does not fit into the segment.
+/// The error returned when a record batch does not fit into compaction's output segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DoesNotFit;
 
@@ -102,7 +102,8 @@ impl SegmentWriter {
         self.segment.base_offset
     }
 
-    /// The write buffer. Append a batch's bytes here before calling [`push`](Self::push).
+    /// Returns the write buffer of compaction's output segment. The caller appends a batch's bytes
+    /// to it and then calls [`push`](Self::push).
     pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
@@ -113,8 +114,8 @@ impl SegmentWriter {
         self.aborted.push(txn);
     }
 
-    /// Adds the batch at the end of the write buffer to the output segment's size and indexes.
-    /// Fails if the batch does not fit in the segment.
+    /// Updates the output segment's size and indexes for the batch that the caller has just
+    /// appended to the write buffer. Fails if the batch does not fit in the segment.
     pub(crate) fn push(
         &mut self,
         header: &BatchHeader,
@@ -128,7 +129,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Writes the buffer if it holds at least `WRITE_BYTES`. Returns the bytes written.
+    /// Writes the buffered batches to the compacted segment's file if they amount to at least
+    /// `WRITE_BYTES`. Returns the number of bytes written.
     pub(crate) fn write_if_full(&mut self, shared: &DirectoryState) -> Result<u64, LogError> {
         if self.buffer.len() < WRITE_BYTES {
             return Ok(0);
@@ -162,9 +164,10 @@ impl SegmentWriter {
         Ok(written)
     }
 
-    /// Writes and syncs all files of the compacted segment. The transaction index is written if it
-    /// has entries or must replace an old one (`has_old_txns`). Returns the new segment and its
-    /// file types, or `None` if the directory no longer exists.
+    /// Writes and syncs all files of the compacted segment. The transaction index is written only
+    /// if it has entries, or if `has_old_txns` says that it must replace an old one. Returns the
+    /// new segment and the types of its files, or `None` if the partition directory no longer
+    /// exists.
     pub(crate) fn finish(
         mut self,
         shared: &DirectoryState,

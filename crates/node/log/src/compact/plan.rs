@@ -39,8 +39,8 @@ pub(crate) struct CompactionPlan {
     pub(crate) config: LogConfig,
     /// The input segments of the compaction, oldest first: all segments below the offset `end`.
     pub(crate) sources: Vec<SourceSegment>,
-    /// Base offsets of all segments of the log, since the transaction index of any of them may list
-    /// an aborted transaction with records in the segments being compacted.
+    /// The base offsets of all segments of the log, not only those being compacted. Any segment's
+    /// transaction index may list an aborted transaction that has records in the compacted range.
     pub(crate) bases: Vec<Offset>,
     pub(crate) first_dirty: Offset,
     /// The exclusive end offset of the range to compact, always a segment's base offset.

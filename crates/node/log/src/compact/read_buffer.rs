@@ -4,11 +4,12 @@ use keld_env::File;
 use std::io;
 use std::ops::Range;
 
-/// When a read skips more than this many bytes of a file, the buffer loads only this many, because
-/// the next batch is likely to be skipped too.
+/// The number of bytes that compaction's read buffer loads after the reader has skipped further
+/// ahead than this in a file. A small read suffices, because the next batch is likely to be skipped
+/// too.
 const PEEK_BYTES: usize = 16 << 10;
 
-/// A buffered range of a file.
+/// A read buffer that holds one contiguous byte range of a segment file during compaction.
 #[derive(Debug)]
 pub(crate) struct ReadBuffer {
     buffer: Vec<u8>,

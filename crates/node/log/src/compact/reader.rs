@@ -29,7 +29,8 @@ pub(crate) struct BatchReader {
     cursor: Cursor,
     /// Decompression buffer: the current batch's records, followed by stale bytes of earlier ones.
     decompressed: Vec<u8>,
-    /// End positions of the compression blocks in `decompressed`.
+    /// The byte position in the decompression buffer at which each compression block of the current
+    /// batch ends.
     ends: Vec<usize>,
 }
 
@@ -42,8 +43,8 @@ struct Cursor {
     position: u64,
     file: Option<Arc<dyn File>>,
     window: ReadBuffer,
-    /// If the reader is at legacy messages (magic 0 or 1): the batch that they were converted to,
-    /// and their size on disk in bytes.
+    /// Set while the reader is at legacy messages (magic 0 or 1). Holds the record batch that the
+    /// messages were converted to, and their original size on disk in bytes.
     legacy: Option<(RecordBatch, usize)>,
 }
 
@@ -158,8 +159,8 @@ impl BatchReader {
         Ok(Records { bytes: scratch.get(..length).unwrap_or_default(), ends })
     }
 
-    /// Decompresses only the selected compression blocks of the current batch. The result's bytes
-    /// outside those blocks are unspecified.
+    /// Decompresses only some compression blocks of the record batch being read, as selected by the
+    /// caller. In the result, the bytes outside those blocks are unspecified.
     pub(crate) fn ranges(
         &mut self,
         plan: &CompactionPlan,
@@ -252,8 +253,8 @@ impl Cursor {
             .map_err(|error| plan.read_failure(source.base, error))
     }
 
-    /// Verifies the current batch's checksum and returns its payload. Otherwise a rewrite would
-    /// give corrupt data a valid checksum.
+    /// Verifies the checksum of the record batch being read and returns the bytes after its header.
+    /// Without this check, compaction could rewrite corrupt data with a valid checksum.
     fn payload(
         &mut self,
         plan: &CompactionPlan,

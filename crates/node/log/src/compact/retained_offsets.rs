@@ -6,8 +6,8 @@
 use super::key_map::KeyMap;
 use keld_types::Offset;
 
-/// Two bitmaps over the offset range `[first, end)`: the records that compaction retains, and which
-/// of those are tombstones.
+/// Two bitmaps with one bit per offset in `[first, end)`. One marks the records that compaction
+/// retains, and the other marks the tombstones among them.
 #[derive(Debug)]
 pub(crate) struct RetainedOffsets {
     first: Offset,
@@ -57,8 +57,8 @@ impl RetainedOffsets {
         self.first <= from && from <= to && to < self.end
     }
 
-    /// Whether the record at `offset` is the newest of its key. False for an offset outside the
-    /// bitmaps' range.
+    /// Whether compaction retains the record at `offset` because it is the newest of its key.
+    /// Returns `false` for an offset that the bitmaps do not cover.
     pub(crate) fn has(&self, offset: Offset) -> bool {
         self.cursor(offset).is_some_and(|(word, bit)| self.newest[word] & bit != 0)
     }

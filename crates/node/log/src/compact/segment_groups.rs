@@ -12,8 +12,9 @@ pub(crate) struct SegmentSizes {
     pub(crate) time_index: u64,
 }
 
-/// Splits consecutive segments into groups that compaction each merges into one segment, greedily
-/// from the oldest, as Kafka does. `end` is the offset after the last segment.
+/// Splits consecutive segments into groups, each of which compaction merges into one segment. As in
+/// Kafka, the groups are filled greedily, starting from the oldest segment. `end` is the offset
+/// after the last segment.
 pub(crate) fn group(
     segments: &[SegmentSizes],
     segment_bytes: u64,

@@ -24,15 +24,17 @@ pub(crate) struct CleanedSegment {
     pub(crate) files: Vec<(SegmentFile, Arc<dyn File>)>,
 }
 
-/// The next file rename in replacing a group of segments with their compacted segment.
+/// One step in the sequence of file renames that replaces old segments with the compacted segment
+/// built from them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SwapStep {
     /// The compacted segment's files are renamed from `.cleaned` to `.swap`.
     ToSwap,
-    /// The files of the segments being replaced get the `.deleted` suffix.
+    /// The files of the old segments that the compacted segment replaces are renamed with the
+    /// `.deleted` suffix.
     Replace,
-    /// The new `.log` loses its `.swap` suffix.
+    /// The compacted segment's `.log.swap` file is renamed to its final `.log` name.
     LogToFinal,
-    /// The new indexes lose their `.swap` suffix.
+    /// The compacted segment's index files are renamed from `.swap` to their final names.
     RestToFinal,
 }

@@ -17,7 +17,8 @@ pub(crate) struct Transactions {
     /// offset order.
     pending: Vec<AbortedTxn>,
     ongoing_aborted: BTreeMap<ProducerId, Ongoing>,
-    /// Producers with a committed transactional batch since their last marker.
+    /// The producers for which compaction has read a batch of a transaction that was not aborted,
+    /// but has not yet read the marker that ends it.
     ongoing_committed: BTreeSet<ProducerId>,
 }
 
@@ -30,10 +31,11 @@ struct Ongoing {
 /// Whether compaction still needs a control batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MarkerVerdict {
-    /// Whether no data of the marker's transaction remains.
+    /// Whether compaction has removed all data of the transaction that this marker ends, so that
+    /// the marker is obsolete.
     pub(crate) is_discardable: bool,
-    /// The marker's aborted transaction, if it must stay in the transaction index because some of
-    /// its data remains.
+    /// The aborted transaction that this marker ends, if some of its records remain in the log. It
+    /// must then stay in the transaction index.
     pub(crate) aborted: Option<AbortedTxn>,
 }
 

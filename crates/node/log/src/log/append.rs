@@ -22,13 +22,14 @@ use std::sync::Arc;
 /// Parameters of a leader append, with batches checked by `keld_record::validate`.
 #[derive(Debug)]
 pub struct LeaderAppend<'a> {
-    /// The batches, in order. Offsets and epoch are assigned by the append.
+    /// The validated record batches to append, in order. The log assigns their offsets and leader
+    /// epoch.
     pub batches: &'a mut [Validated],
     /// Whether the append comes from a client or a coordinator.
     pub origin: AppendOrigin,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Wall-clock time in milliseconds.
+    /// The current time in Unix milliseconds.
     pub now_ms: i64,
 }
 
@@ -49,15 +50,17 @@ pub struct AppendInfo {
     pub log_start_offset: Offset,
     /// Bytes written to the log, or 0 if the batch was a duplicate of an earlier one.
     pub bytes: usize,
-    /// Whether the batch was a duplicate. If so, nothing was written and the offsets are the
-    /// original's.
+    /// Whether the batch duplicated one that the producer had already written. If so, nothing was
+    /// appended, and the reported offsets are those of the earlier batch.
     pub is_duplicate: bool,
 }
 
-/// A batch ready to be written: its final header and its remaining bytes.
+/// A record batch that is ready to be written to the log: its final header, and the bytes that
+/// follow the header.
 struct Batch<'a> {
     header: BatchHeader,
-    /// The encoded batch header, or `None` if the `rest` field already begins with it.
+    /// The encoded header to write before the batch's other bytes (`rest`), or `None` if those
+    /// bytes already begin with the header.
     head: Option<[u8; HEADER_LENGTH]>,
     rest: &'a [u8],
 }
@@ -140,8 +143,8 @@ impl PartitionLog {
 
     /// Appends several batches with one write, with the same result as calling
     /// [`append_as_leader`](Self::append_as_leader) for each. Returns `None` and appends nothing if
-    /// a batch is rejected or a duplicate, or if the segment is full. The caller then appends one
-    /// by one.
+    /// any batch is invalid or a duplicate, or if the active segment is full. The caller must then
+    /// append the batches one by one.
     pub fn append_together(&mut self, append: LeaderAppend<'_>) -> Option<Vec<AppendInfo>> {
         let LeaderAppend { batches, origin, leader_epoch, now_ms } = append;
         if !self.fits_together(batches, now_ms) || self.find_duplicate(batches).is_some() {
@@ -458,7 +461,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes the transaction index entries whose marker is at or above `end`.
+    /// Removes from the transaction index of the segment at `base` the aborted transactions whose
+    /// marker is at or above the offset `end`.
     pub(super) fn cut_txn_index(&mut self, base: Offset, end: Offset) -> Result<(), LogError> {
         let kind = SegmentFile::TxnIndex;
         let Some(file) = self.cached_file_if_there(kind, base)? else { return Ok(()) };

@@ -30,7 +30,7 @@ pub struct Compactable {
     pub cleanable_bytes: u64,
     /// Milliseconds by which the oldest uncompacted segment exceeds `max.compaction.lag.ms`, or 0.
     pub delay_ms: i64,
-    /// Whether a flush would make more data compactable.
+    /// Whether more of the log could be compacted once its unsynced records are flushed to disk.
     pub waits_for_flush: bool,
 }
 
@@ -73,9 +73,10 @@ impl CompactionState {
         }
     }
 
-    /// Returns the open file of type `kind` if the segment at `base` is a compacted segment that is
-    /// being renamed into place. `Some(None)` means that the segment has no such file. `None` means
-    /// that the caller should open the file by name.
+    /// Returns an already open file of a compacted segment that is being renamed into place,
+    /// selected by type `kind` and base offset `base`. `Some(None)` means that this segment has no
+    /// file of that type. `None` means that the segment is not being renamed, so the caller should
+    /// open the file by name.
     pub(super) fn pinned(&self, kind: SegmentFile, base: Offset) -> Option<Option<Arc<dyn File>>> {
         let swap = self.swap.as_ref().filter(|swap| swap.base == base)?;
         if swap.files.is_empty() {
@@ -135,7 +136,8 @@ impl PartitionLog {
         Ok(Some(found))
     }
 
-    /// Returns the checkpointed end of the last compaction if valid, or else the log start offset.
+    /// Returns the first offset that is not compacted yet. This is the offset in the cleaner
+    /// checkpoint if that is valid, or else the log start offset.
     fn first_dirty(&self) -> Offset {
         let checkpointed = self.shared.cleaned.get(&self.partition);
         let start = self.log_start;
@@ -289,7 +291,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Whether no compacted segment is in the middle of being renamed into place.
+    /// Whether the log's segment files are stable, meaning that compaction is not in the middle of
+    /// renaming a new segment into place.
     pub(super) fn is_compaction_settled(&self) -> bool {
         self.compacting.swap.is_none()
     }

@@ -24,7 +24,8 @@ pub struct FlushJob {
     files: SmallVec<[(Arc<dyn File>, PathBuf); 2]>,
     /// The active segment's file. Held weakly, because it may be closed to free a descriptor.
     active: Option<(Weak<dyn File>, PathBuf)>,
-    /// Whether a file was closed with unsynced writes, which requires syncing the whole volume.
+    /// Whether this flush must sync the whole file system, because one of the log's files was
+    /// closed with unsynced writes.
     needs_volume: bool,
     /// The paths of the log's metadata files to sync. They are opened only for the sync, so that a
     /// pending flush job holds no file descriptors for them.
@@ -72,22 +73,22 @@ impl FlushJob {
         FlushOutcome { result, sealed, names, small, end, truncations, log_dir }
     }
 
-    /// The number of sync calls that this job needs.
+    /// The number of fsync calls that this flush of a partition log needs.
     pub fn syncs(&self) -> usize {
         let active = usize::from(self.active.is_some());
         self.files.len() + active + self.metadata_files.len() + self.dirs.len()
     }
 
-    /// Whether the flush must sync the whole volume instead of individual files. Only a descriptor
-    /// that stayed open reports every write-back error, so a closed file needs the volume's
-    /// descriptor.
+    /// Whether the flush must sync the whole file system instead of individual files. This is
+    /// needed for a file that was closed with unsynced writes, because only a descriptor that
+    /// stayed open reports every write-back error.
     fn must_sync_volume(&self) -> bool {
         let is_closed = self.active.as_ref().is_some_and(|(file, _)| file.strong_count() == 0);
         self.needs_volume || is_closed
     }
 
-    /// Completes the flush job without syncing its files, using the result of a whole-volume sync
-    /// that ran after the job was prepared.
+    /// Completes the flush job without syncing its files one by one. `result` is the result of a
+    /// sync of the whole file system, which must have run after the job was prepared.
     pub fn synced_with_volume(self, result: &io::Result<()>) -> FlushOutcome {
         let result = match result {
             Ok(()) => Ok(()),
@@ -221,7 +222,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Reopens the files of a sealed segment that was closed before it was synced.
+    /// Reopens the files of an older, no longer active segment that were closed before they were
+    /// synced, so that a flush can sync them.
     fn reopen_sealed(
         &self,
         base: Offset,
@@ -397,9 +399,9 @@ impl PartitionLog {
         Ok(files)
     }
 
-    /// Closes the active segment's file if it is fully durable and nothing was appended since the
-    /// last call, so that an idle partition holds no descriptor. Returns whether the caller should
-    /// call again even if the log stays idle.
+    /// Closes the active segment's file if the log is idle, so that an idle partition holds no file
+    /// descriptor. The log is idle if it is fully synced and nothing was appended since the last
+    /// call. Returns whether the caller should call again even if no append follows.
     pub fn close_idle_file(&mut self) -> bool {
         let was_idle = std::mem::replace(&mut self.is_idle, true);
         if was_idle && self.durable == self.log_end {
@@ -418,7 +420,8 @@ impl PartitionLog {
         self.shared.forget(self.number, |_| true);
     }
 
-    /// Syncs the partition directory and its parent if they have unsynced entries.
+    /// Makes file creations, renames and removals durable by syncing the partition directory and
+    /// its parent, if they have unsynced changes.
     pub(super) fn sync_names(&mut self) -> Result<(), LogError> {
         if !self.names.inside.are_synced() {
             self.shared.sync_dir(&self.dir)?;

@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// Whether the node's previous shutdown was clean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shutdown {
-    /// Everything was flushed: the log needs no recovery.
+    /// The previous shutdown was clean and flushed everything, so the log needs no recovery.
     Clean,
     /// The process was killed or lost power, so unsynced writes may be torn.
     Unclean,
@@ -36,7 +36,7 @@ pub(crate) struct LogSetup {
     /// The topic's id, if the caller knows it.
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) config: LogConfig,
-    /// Wall-clock time in milliseconds.
+    /// The current time in Unix milliseconds.
     pub(crate) now_ms: i64,
     pub(crate) shutdown: Shutdown,
     /// The checkpointed offset below which all records were synced to disk.
@@ -223,10 +223,10 @@ impl PartitionLog {
     }
 
     /// Cleans up the files of an interrupted compaction. `.deleted` and `.cleaned` files are
-    /// removed. A `.swap` segment replaces the segments it covers, unless a `.cleaned` file at or
-    /// below its offset shows that the compaction output, which may be split over several segments,
-    /// is incomplete. The directory is synced between the steps, so a crash here leads to the same
-    /// decision at the next startup.
+    /// removed, and a `.swap` segment replaces the old segments in its offset range. The exception
+    /// is a `.swap` segment with a `.cleaned` file at or below its offset. That file shows that the
+    /// compaction output, which may span several segments, is incomplete. The directory is synced
+    /// between the steps, so a crash here leads to the same decision at the next startup.
     fn clear_leftovers(
         &mut self,
         files: &[(Offset, SegmentFile, FileMark)],
@@ -315,8 +315,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Rebuilds the leader epoch cache entries for batches below the cache's first entry. After a
-    /// crash, the checkpoint may lack entries for segments whose deletion did not complete.
+    /// Adds the leader epochs of the log's oldest batches to the leader epoch cache, if they
+    /// precede its first entry. After a crash, the checkpoint may lack entries for segments whose
+    /// deletion did not complete.
     fn fill_epochs(&mut self) -> Result<(), LogError> {
         let known = self.epochs.entries().to_vec();
         let end = known.first().map_or(self.log_end, |(_, start)| *start);

@@ -23,15 +23,15 @@ impl PartitionLog {
         result
     }
 
-    /// Returns a segment's `.log` file for lookups. If the log's `no_wait` flag is set, reads of
-    /// the file fail on a page cache miss instead of blocking.
+    /// Returns the `.log` file of the segment at `base` for reading. During a non-blocking read of
+    /// the log, reads of this file fail on a page cache miss instead of waiting for the disk.
     pub(super) fn log_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         let file = self.plain_log_file(base)?;
         Ok(if self.no_wait { Arc::new(NonBlockingFile(file)) } else { file })
     }
 
-    /// Returns a segment's `.log` file, whose reads may block on the disk even if the log's
-    /// `no_wait` flag is set.
+    /// Returns the `.log` file of the segment at `base`. Reads of this file always wait for the
+    /// disk on a page cache miss, even during a non-blocking read of the log.
     pub(super) fn plain_log_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         if base == self.active_base() {
             return self.active_log();
@@ -76,8 +76,8 @@ impl PartitionLog {
         }
     }
 
-    /// Returns a segment file for lookups, if it exists. If the log's `no_wait` flag is set, reads
-    /// of the file fail on a page cache miss instead of blocking.
+    /// Returns one of a segment's files for reading, if it exists. During a non-blocking read of
+    /// the log, reads of this file fail on a page cache miss instead of waiting for the disk.
     pub(super) fn cached_file_if_there(
         &self,
         kind: SegmentFile,
@@ -101,8 +101,9 @@ impl PartitionLog {
         }
     }
 
-    /// Returns a segment file from the cache of open files, if it exists. Reads of the file may
-    /// block on the disk even if the log's `no_wait` flag is set.
+    /// Returns one of a segment's files from the cache of open files, if it exists. Reads of this
+    /// file always wait for the disk on a page cache miss, even during a non-blocking read of the
+    /// log.
     fn plain_file_if_there(
         &self,
         kind: SegmentFile,
@@ -202,8 +203,9 @@ impl PartitionLog {
         Ok(behind.max(entry.map_or(0, |entry| entry.position.into())))
     }
 
-    /// The file position after the segment's last corrupt range below the offset `target`, or 0 if
-    /// there is none. A scan for `target` may start there.
+    /// Returns a file position in the segment at `base` from which a scan for the offset `target`
+    /// avoids corrupt data. This is the end of the last corrupt range before `target`, or 0 if
+    /// there is none.
     fn position_behind_damage(&self, base: Offset, target: Offset) -> u64 {
         let spots = self.damage_locations.iter().filter(|spot| spot.base == base);
         let behind = spots.filter(|spot| spot.range.to <= target).filter_map(|spot| spot.end);

@@ -15,8 +15,8 @@ use keld_types::Offset;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Whether a log was loaded from its files or from the manifest, the state saved at a clean
-/// shutdown, and whether it still matches that state.
+/// Records how a log was opened: from its files, or from the state saved at the last clean shutdown
+/// (the manifest). Also tracks whether the log still matches that saved state.
 #[derive(Debug, Default)]
 pub(super) struct LoadOrigin {
     /// Whether the log was restored from the state saved at a clean shutdown (the manifest) instead
@@ -119,8 +119,9 @@ impl PartitionLog {
         Segment { first_timestamp, max_timestamp, ..on_disk }
     }
 
-    /// Rejects a segment file whose length differs from the one saved in the clean shutdown
-    /// manifest, because of an external change. The next startup then loads the log from its files.
+    /// Checks a segment file's length against the length saved at the last clean shutdown, and
+    /// fails if the file was changed externally. After such a failure, the next startup loads the
+    /// log from its files instead of the saved state.
     pub(super) fn check_segment_file(
         &mut self,
         base: Offset,

@@ -17,9 +17,10 @@ use std::sync::Arc;
 const SECTOR_BYTES: usize = 512;
 
 impl PartitionLog {
-    /// Records that `epoch` starts at `start`, even if it never gets a record, so that a follower
-    /// with a lost epoch learns where to truncate (KAFKA-10706). Rejects an epoch older than the
-    /// records before `start`, which would leave them without an epoch.
+    /// Records that leader epoch `epoch` starts at the offset `start`. This is done even if the
+    /// epoch never gets a record, so that a follower with records of an abandoned epoch learns
+    /// where to truncate (KAFKA-10706). Fails if records before `start` have a newer epoch, because
+    /// they would be left without one.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> Result<(), LogError> {
         self.check_usable()?;
         if let Some(newest) = self.epochs.newer_before(epoch, start) {
@@ -41,8 +42,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes the epoch checkpoint if it is out of date. The next flush makes it durable. Until
-    /// then, recovery can rebuild it from the batches after the recovery point.
+    /// Writes `leader-epoch-checkpoint` if it is out of date, without syncing it. The next flush
+    /// makes it durable. Until then, recovery can rebuild it from the batches after the recovery
+    /// point.
     pub(super) fn write_new_epochs(&mut self) -> Result<(), LogError> {
         if !self.metadata_files.lacks_epochs {
             return Ok(());
@@ -70,9 +72,10 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Overwrites a small file in place. Returns false if the file is longer than the new content.
-    /// After a power loss the single sector holds the old content, the new content or a truncated
-    /// version. A checkpoint with a wrong entry count is rebuilt from the batches.
+    /// Overwrites in place a metadata file that fits in one disk sector. Returns `false` if the
+    /// existing file is longer than `content`. After a power loss the file holds the old content,
+    /// the new content or a truncated version. A leader epoch checkpoint that is left with a wrong
+    /// entry count is rebuilt from the batches.
     fn overwrite_small(&mut self, path: &Path, content: &[u8]) -> Result<bool, LogError> {
         let file = match self.shared.open(path, OpenMode::Create) {
             // The caller can still replace the file by renaming.
@@ -90,7 +93,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// The paths of the metadata files that need a sync.
+    /// Returns the paths of the log's `partition.metadata` and `leader-epoch-checkpoint` files, if
+    /// they need a sync.
     pub(super) fn unsynced_small_files(&self) -> SmallVec<[PathBuf; 2]> {
         if self.metadata_files.writes.are_synced() {
             return SmallVec::new();
@@ -127,8 +131,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes a producer snapshot named after `offset` and returns the file to sync. A full disk
-    /// skips the snapshot, which only makes a later replay longer.
+    /// Writes the producer state to the `.snapshot` file for `offset`, and returns that file for
+    /// the caller to sync. If the disk is full the snapshot is skipped, which only means that more
+    /// of the log must be replayed later.
     pub(super) fn write_snapshot(
         &mut self,
         offset: Offset,
@@ -180,8 +185,9 @@ impl PartitionLog {
         Ok(!offsets.is_empty())
     }
 
-    /// Loads the newest valid producer snapshot whose offset is above the log start offset and at
-    /// most `end`, removing corrupt ones. Returns the offset from which the log must be replayed.
+    /// Loads the producer state from the newest valid snapshot whose offset is above the log start
+    /// offset and at most `end`. Corrupt snapshots are removed. Returns the offset from which the
+    /// log must be replayed.
     pub(super) fn load_snapshot(&mut self, end: Offset, now_ms: i64) -> Result<Offset, LogError> {
         self.producers = Producers::default();
         let start = self.log_start;

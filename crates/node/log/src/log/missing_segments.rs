@@ -23,7 +23,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub(super) struct UnusableFile {
     path: PathBuf,
-    /// Whether the failed operation was an open, which may succeed on retry.
+    /// Whether the error occurred while opening the file. If so, a later attempt to open it may
+    /// succeed.
     was_opened: bool,
     reason: String,
 }
@@ -73,8 +74,8 @@ impl PartitionLog {
         }
     }
 
-    /// If `error` was caused by a segment file that was deleted or emptied externally, drops all
-    /// such segments from the log. Returns whether there were any.
+    /// Drops from the log the segments whose files were deleted or emptied externally, if `error`
+    /// was caused by such a file. Returns whether any segment was dropped.
     #[cold]
     pub(super) fn forget_lost(&mut self, error: &LogError) -> Result<bool, LogError> {
         let is_lost = match error {

@@ -22,7 +22,8 @@ const STEP_BYTES: u64 = 16 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Preallocation {
     base: Option<Offset>,
-    /// Bytes this process appended to the segment.
+    /// The number of bytes that this process has appended to the active segment. It is reset when
+    /// preallocation fails or its space is released.
     appended: u64,
     /// The file position up to which disk space is preallocated, or 0 if none is.
     until: u64,
@@ -32,13 +33,13 @@ pub(super) struct Preallocation {
 }
 
 impl Preallocation {
-    /// Whether this preallocation state belongs to the segment at `base`, which means that this
+    /// Whether disk space preallocation is being tracked for the segment at `base`. If so, this
     /// process has appended to that segment.
     pub(super) fn is_of(&self, base: Offset) -> bool {
         self.base == Some(base)
     }
 
-    /// The file position up to which space is allocated.
+    /// Returns the position in the active segment's file up to which disk space is preallocated.
     pub(super) fn taken(&self, config: &LogConfig) -> u64 {
         if config.preallocate { config.segment_bytes } else { self.until }
     }

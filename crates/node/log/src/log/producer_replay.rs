@@ -19,8 +19,8 @@ const MARKER_BYTES_MAX: usize = 4096;
 /// Number of batches that are collected per scan while the log is replayed to rebuild producer
 /// state.
 const REPLAY_PORTION: usize = 4096;
-/// Bytes of the log before a producer snapshot's offset that are scanned to restore each producer's
-/// recent batches, for duplicate detection.
+/// How many bytes of the log to scan just before a producer snapshot's offset. The scan restores
+/// each producer's recent batches, which duplicate detection needs.
 const WINDOW_BYTES: u64 = 256 << 10;
 
 impl PartitionLog {
@@ -102,8 +102,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Returns the position of an indexed batch at least `WINDOW_BYTES` before the segment's end,
-    /// or 0 for a smaller segment.
+    /// Returns the file position of a batch near the end of the segment at `base`, using the offset
+    /// index. The batch starts at least `WINDOW_BYTES` before the end. Returns 0 for a smaller
+    /// segment.
     fn position_near_end(&self, base: Offset) -> Result<u64, LogError> {
         let Some(segment) = self.segments.get(&base) else { return Ok(0) };
         let Some(wanted) = segment.size.checked_sub(WINDOW_BYTES) else { return Ok(0) };

@@ -8,9 +8,9 @@ use keld_types::Offset;
 use std::sync::{Arc, Mutex};
 
 impl PartitionLog {
-    /// Renames a future log's directory to the current replica's name. Open files stay open. The
-    /// rename is durable after [`sync_name`](Self::sync_name) or a flush, and the caller must keep
-    /// the replaced log until then.
+    /// Makes this future replica the partition's current replica by renaming its directory. Open
+    /// files stay open. The rename is durable after [`sync_name`](Self::sync_name) or a flush, and
+    /// the caller must keep the replaced log until then.
     pub fn promote(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
         let interrupted = self.interrupt_compaction();

@@ -14,7 +14,7 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// A read that ends in a partial batch is trimmed to a batch boundary only if that removes at most
+/// Limits how much of a log read may be cut off so that it does not end in a partial batch: at most
 /// the read's length divided by this number.
 const TRIM_DIVISOR: usize = 8;
 
@@ -48,15 +48,16 @@ pub struct FileRange {
 pub struct FetchData {
     /// The requested offset.
     pub fetch_offset: Offset,
-    /// The file ranges to send, in order. The first batch contains the fetch offset and may start
-    /// below it. The last batch may be truncated if its start position is unknown.
+    /// The byte ranges of segment files to send to the client, in order. The first batch in them
+    /// contains the fetch offset and may start below it. The last batch may be incomplete if the
+    /// log does not know where that batch starts.
     pub ranges: SmallVec<[FileRange; 1]>,
     /// The record batches if they were served from memory, in which case `ranges` is empty.
     pub bytes: Option<bytes::Bytes>,
     /// Total length of the fetched batches in bytes.
     pub length: usize,
-    /// Bytes that would have fit the read's size limit but were trimmed, so that the data does not
-    /// end in a partial batch.
+    /// The number of bytes that fit the read's size limit but were left out, so that the returned
+    /// data does not end in a partial batch.
     pub left_out: usize,
     /// Whether more readable data follows in this or the next segment, so that the caller should
     /// read again instead of waiting.
@@ -82,7 +83,8 @@ impl FetchData {
         }
     }
 
-    /// Reads the data into memory, for callers that do not send it to a socket.
+    /// Reads the fetched record batches from their files into memory, for callers that do not send
+    /// them straight to a socket.
     pub fn read_all(&self) -> std::io::Result<bytes::Bytes> {
         if let Some(bytes) = &self.bytes {
             return Ok(bytes.clone());
@@ -103,8 +105,8 @@ impl FetchData {
     }
 }
 
-/// Identifies the end of a log at one moment. If two marks are equal, the log's bytes before them
-/// are identical.
+/// Identifies the position of a log's end at one moment. If two such values are equal, the log had
+/// identical bytes up to that position at both moments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMark {
     /// The log's ID and the number of times it has been truncated.
@@ -118,7 +120,8 @@ pub struct EndMark {
 }
 
 impl EndMark {
-    /// Whether this mark is exactly `bytes` after `earlier` in the same segment.
+    /// Whether this position of the log's end lies in the same segment as `earlier` and exactly
+    /// `bytes` bytes after it.
     pub fn follows(&self, earlier: &Self, bytes: usize) -> bool {
         self.identity == earlier.identity
             && self.base_offset == earlier.base_offset
@@ -127,7 +130,8 @@ impl EndMark {
 }
 
 impl PartitionLog {
-    /// Returns a mark for the current end of the log.
+    /// Returns a value that identifies the current position of the log's end, for detecting later
+    /// appends or truncations.
     pub fn end_mark(&self) -> EndMark {
         let base_offset = self.active_base();
         EndMark {
@@ -169,8 +173,8 @@ impl PartitionLog {
         self.report_cache_miss_errors(found)
     }
 
-    /// If the result is a `LogError::Cold` page cache miss, wraps the file in that error so that a
-    /// failure to load the missing bytes takes the log directory offline.
+    /// Passes a read's result through, changing only a page cache miss (`LogError::Cold`). The file
+    /// in that error is wrapped so that a later failure to read it takes the log directory offline.
     pub(super) fn report_cache_miss_errors<T>(
         &self,
         found: Result<T, LogError>,
@@ -253,12 +257,13 @@ impl PartitionLog {
         Ok(FetchData::empty(offset, bounds))
     }
 
-    /// Returns the read's length without its trailing partial batch, if a batch boundary is known
-    /// near the end. Consumers discard a partial batch, and it can cost an extra TCP segment,
-    /// wakeup and ACK. With 64 KiB responses and 63 KiB batches on loopback, trimming takes two TCP
-    /// segments per request instead of four and gives 10 % more requests per second. Complete
-    /// batches after the last known boundary are trimmed too, so the boundary must be close to the
-    /// end.
+    /// Shortens a log read so that it does not end in a partial batch, and returns the new length.
+    /// The read is cut at the last known batch boundary. That can also remove complete batches, so
+    /// it is done only if the boundary is close to the end.
+    ///
+    /// Consumers discard a partial batch, and it can cost an extra TCP segment, wakeup and ACK.
+    /// With 64 KiB responses and 63 KiB batches on loopback, trimming takes two TCP segments per
+    /// request instead of four and gives 10 % more requests per second.
     fn trim_partial_batch(
         &self,
         base: Offset,
@@ -287,8 +292,9 @@ impl PartitionLog {
         }
     }
 
-    /// Clamps `length` to the file's size, which is smaller only after an external truncation.
-    /// Fails if even the first batch is incomplete.
+    /// Limits a read's `length` to the bytes that the segment file really has. The file is shorter
+    /// than expected only if it was truncated externally. Fails if even the first batch is
+    /// incomplete.
     fn check_range(
         &self,
         base: Offset,
@@ -322,9 +328,9 @@ impl PartitionLog {
         Ok((end, false))
     }
 
-    /// Returns the aborted transactions that overlap the batches from `offset` to file position
-    /// `end`. As in Kafka, the upper bound is the next index entry's offset, so the list may
-    /// include a transaction that starts slightly later.
+    /// Returns the aborted transactions that overlap the batches from `offset` up to the file
+    /// position `end`. As in Kafka, `end` is rounded up to the next offset index entry, so the list
+    /// may include a transaction that starts slightly later.
     pub fn aborted_in(
         &mut self,
         base: Offset,

@@ -19,11 +19,12 @@ use std::io;
 
 /// Sector size in bytes: the unit that a power loss keeps or drops atomically.
 const SECTOR: u64 = 512;
-/// Minimum number of zero bytes at the start of a batch that indicates a lost write. Fewer zeros
-/// may be a valid part of the base offset and length fields.
+/// The minimum number of zero bytes at the start of an invalid batch from which recovery concludes
+/// that a write never reached the disk. Fewer zeros may be a valid part of the base offset and
+/// length fields.
 const HOLE_HEAD_MIN: usize = 12;
-/// Minimum number of zero bytes at the end of a batch that indicates a lost write. A single zero
-/// may be the last record's header count.
+/// The minimum number of zero bytes at the end of an invalid batch from which recovery concludes
+/// that a write never reached the disk. A single zero may be the last record's header count.
 const HOLE_TAIL_MIN: usize = 2;
 /// Length in bytes of a batch header up to and including the magic byte. These bytes are never all
 /// zeros in a valid batch.
@@ -39,11 +40,12 @@ struct InvalidBatch {
     offset: Offset,
     /// Whether the segment file ends before the batch does.
     is_short: bool,
-    /// The end position according to the batch's header, if it could be parsed.
+    /// The file position at which the invalid batch ends according to its header, if the header
+    /// could be parsed.
     batch_end: Option<u64>,
 }
 
-/// The first valid batch after an invalid one.
+/// The location of the first valid batch after an invalid one, where log recovery continues.
 #[derive(Clone, Copy)]
 struct ResumePoint {
     offset: Offset,
@@ -214,9 +216,10 @@ impl PartitionLog {
         Ok((next, false))
     }
 
-    /// Whether the batch's base offset is plausible where `next` is expected. The checksum does not
-    /// cover the base offset, so only the ordering can be checked. A gap is accepted as the result
-    /// of compaction, whatever the current cleanup policy, if the following batch is consistent.
+    /// Whether a batch's base offset is plausible, given that recovery expected the offset `next`.
+    /// The checksum does not cover the base offset, so only the ordering can be checked. A higher
+    /// base offset is accepted if it is consistent with the following batch. Such a gap is
+    /// attributed to compaction, whatever the current cleanup policy.
     fn is_in_place(
         &self,
         header: &BatchHeader,
@@ -252,8 +255,9 @@ impl PartitionLog {
         }
     }
 
-    /// Whether what looks like an invalid batch is only unused space: it lies in the active
-    /// segment, after all synced records, and the rest of the file is zeros.
+    /// Whether the bytes that recovery could not parse as a batch are only unused space. That is
+    /// the case if they are in the active segment after all synced records, and the rest of the
+    /// file is zeros.
     fn is_unused(
         &self,
         fault: &InvalidBatch,
@@ -277,8 +281,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Decides whether an invalid batch is an incomplete write at the log's tail, which is
-    /// truncated, or corruption, which is recorded as a damaged range.
+    /// Decides how recovery handles an invalid batch. An incomplete write at the end of the log is
+    /// truncated. Anything else is corruption, which is recorded as a damaged offset range.
     fn classify(
         &mut self,
         fault: &InvalidBatch,
@@ -339,8 +343,8 @@ impl PartitionLog {
         Ok(later.map(|(offset, _)| ResumePoint { offset: *offset, position: None }))
     }
 
-    /// Whether the file is all zeros in any disk sector between the invalid batch `fault` and the
-    /// position `end`, which indicates a lost write.
+    /// Whether any disk sector between the invalid batch `fault` and the file position `end` holds
+    /// only zeros. Such a sector indicates a write that never reached the disk.
     fn has_hole(&self, fault: &InvalidBatch, end: u64, file: &dyn File) -> Result<bool, LogError> {
         let mut sector = [0; SECTOR as usize];
         let mut at = fault.position;

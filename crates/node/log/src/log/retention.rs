@@ -62,8 +62,9 @@ impl PartitionLog {
         Ok(count)
     }
 
-    /// Removes the segments that exceed retention from the log's in-memory state only, and returns
-    /// their number. [`SegmentRemoval::run`] then renames their files without the partition lock.
+    /// Drops the segments that exceed retention from the log's in-memory segment list, and returns
+    /// their number. Their files stay until [`SegmentRemoval::run`] renames them, which does not
+    /// need the partition lock.
     pub fn take_old_segments(&mut self, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
         self.skipping_missing_segments(|log| log.delete_by_rules(now_ms))
@@ -126,7 +127,8 @@ impl PartitionLog {
         })
     }
 
-    /// Removes segments from the oldest on while `goes(log, base, next_base)` returns true.
+    /// Removes the log's segments, oldest first, for as long as the predicate `goes` returns true.
+    /// It is called with the log, the segment's base offset and the next segment's base offset.
     fn delete_while(
         &mut self,
         now_ms: i64,
@@ -192,15 +194,16 @@ impl PartitionLog {
 /// the partition lock.
 #[derive(Debug, Default)]
 pub(crate) struct PendingDeletions {
-    /// The base offsets of removed segments whose files are not yet renamed to `.deleted`, oldest
-    /// first, each with the time in milliseconds at which to unlink the files.
+    /// The removed segments whose files are not yet renamed to `.deleted`, oldest first. Each entry
+    /// holds the base offset and the time in milliseconds at which to unlink the files.
     segments: VecDeque<(Offset, i64)>,
     doomed: VecDeque<DeletedFile>,
 }
 
 impl PendingDeletions {
-    /// Returns the pending file deletions with their paths moved to `dir`, after the partition
-    /// directory was renamed. No removed segment may still be waiting to be renamed to `.deleted`.
+    /// Returns a copy of the pending file deletions with their paths changed to `dir`, after the
+    /// partition directory was renamed. All removed segments must already have been renamed to
+    /// `.deleted`.
     pub(super) fn moved_to(&self, dir: &Path) -> Self {
         let doomed = self.doomed.iter().filter_map(|doomed| {
             let path = dir.join(doomed.path.file_name()?);

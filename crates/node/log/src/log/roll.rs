@@ -11,8 +11,9 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Maximum number of rolled segments that are not synced yet. Beyond that, a roll flushes
-/// synchronously. This limits open files and the data that a power loss can destroy.
+/// Maximum number of rolled segments that are not synced yet. If there are more, rolling a segment
+/// also flushes the log synchronously. This limits open files and the data that a power loss can
+/// destroy.
 const UNSYNCED_SEALED_MAX: usize = 4;
 
 impl PartitionLog {
@@ -191,8 +192,9 @@ impl PartitionLog {
         Ok(file)
     }
 
-    /// Writes a segment's indexes to disk and frees their memory. On a full disk they stay in
-    /// memory, which is safe because they can be rebuilt from the log.
+    /// Finishes a segment that is no longer active: writes its indexes to disk and frees their
+    /// memory. On a full disk the indexes stay in memory, which is safe because they can be rebuilt
+    /// from the log.
     pub(super) fn seal(&mut self, base: Offset) -> Result<SmallVec<[Arc<dyn File>; 4]>, LogError> {
         let mut files = SmallVec::new();
         let Some(segment) = self.segments.get_mut(&base) else { return Ok(files) };

@@ -9,7 +9,7 @@ use crate::segment::MaxTimestamp;
 use keld_record::{BatchHeader, Record};
 use keld_types::{LeaderEpoch, Offset};
 
-/// Largest batch that is read into memory to look at its records' timestamps.
+/// The size in bytes of the largest record batch that a timestamp lookup reads into memory.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
 /// A record found by its timestamp.
@@ -111,7 +111,8 @@ impl PartitionLog {
         Ok(record.map(|record| located(&header, &record)))
     }
 
-    /// The first record of a batch for which `wanted` holds.
+    /// Returns the timestamp and offset of the first record in a batch that the predicate `wanted`
+    /// accepts.
     fn find_record(
         &mut self,
         base: Offset,

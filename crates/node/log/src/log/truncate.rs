@@ -60,9 +60,9 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Returns the log end offset after a truncation at `end`. If compaction removed the offsets
-    /// just before `end`, the result is moved back to the end of the last remaining batch, because
-    /// a log that ended in a gap would look damaged to recovery.
+    /// Returns the log end offset that results from truncating the log at `end`. If compaction
+    /// removed the offsets just before `end`, this is the end of the last remaining batch instead.
+    /// A log that ended in a gap would look damaged to recovery.
     fn end_before_gap(
         &mut self,
         base: Offset,
@@ -120,9 +120,9 @@ impl PartitionLog {
         self.rebuild_indexes(base)
     }
 
-    /// Returns the file position and base offset of the batch at which to cut a segment in order to
-    /// truncate the log to `offset`. If the lookup runs into a known corrupt range, returns that
-    /// range's start position with `offset`.
+    /// Finds where to cut a segment in order to truncate the log to `offset`. Returns the file
+    /// position and base offset of the first batch to remove. If the lookup runs into known corrupt
+    /// data, returns the position at which that data starts, and `offset` itself.
     fn translate_or_damage(
         &mut self,
         base: Offset,

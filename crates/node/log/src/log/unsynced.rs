@@ -12,8 +12,8 @@ pub(super) struct Unsynced {
     pub(super) sealed: Vec<SealedFiles>,
     /// Whether anything was written since the last complete flush.
     pub(super) has_writes: bool,
-    /// Whether the active segment's file was closed with unsynced writes. Only a volume sync can
-    /// then report their write-back errors.
+    /// Whether the active segment's file was closed with unsynced writes. If so, only a sync of the
+    /// whole file system can report their write-back errors.
     pub(super) was_closed_unsynced: bool,
     /// Whether a flush failed for lack of file descriptors and must be retried.
     pub(super) needs_flush_retry: bool,
@@ -21,12 +21,13 @@ pub(super) struct Unsynced {
     pub(super) since_ms: Option<i64>,
 }
 
-/// Files of a sealed segment that must be synced before what they hold counts as durable.
+/// The files of a rolled (no longer active) segment that must be synced before its records count as
+/// durable.
 #[derive(Debug)]
 pub(super) struct SealedFiles {
     pub(super) base_offset: Offset,
-    /// The segment's open `.log` file. `None` if only a clean shutdown will sync the segment,
-    /// reopening it first.
+    /// The open `.log` file of a segment that awaits a sync. `None` if the file was closed, in
+    /// which case only a clean shutdown reopens and syncs it.
     pub(super) log: Option<Arc<dyn File>>,
     /// The segment's indexes and producer snapshot.
     pub(super) others: SmallVec<[Arc<dyn File>; 4]>,
@@ -70,7 +71,8 @@ impl ChangeCounter {
         self.synced = self.made;
     }
 
-    /// Marks the first `made` changes as durable. Later ones remain unsynced.
+    /// Records that the first `made` of the counted file or directory changes are synced to disk.
+    /// Later changes remain unsynced.
     pub(super) fn note_synced_to(&mut self, made: u64) {
         self.synced = self.synced.max(made);
     }

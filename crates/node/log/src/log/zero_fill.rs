@@ -14,21 +14,23 @@ use std::io::IoSlice;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Number of fsyncs in one measurement window. After each window, the log decides whether to write
-/// zeros ahead of its appends, which speeds up small fsyncs.
+/// The number of fsyncs over which a log measures its sync rate and size. After that many, it
+/// decides whether to write zeros to the segment file ahead of its appends, which speeds up small
+/// fsyncs.
 const SYNCS: u64 = 64;
 
-/// Zero-fill starts only if `SYNCS` consecutive fsyncs take at most this many milliseconds. A slow
-/// disk has no bandwidth to spare, and rare fsyncs gain nothing.
+/// A log writes zeros ahead of its appends only if a series of `SYNCS` consecutive fsyncs completes
+/// within this many milliseconds. A slow disk has no bandwidth to spare, and rare fsyncs gain
+/// nothing.
 const WITHIN_MS: i64 = 250;
 
-/// The range of average bytes per fsync in which a segment is zero-filled ahead of its appends.
-/// Smaller syncs rarely change a file system extent, and larger ones are dominated by the data
-/// transfer.
+/// A log writes zeros ahead of its appends only if the average number of bytes per fsync is in this
+/// range. Smaller syncs rarely change a file system extent, and larger ones are dominated by the
+/// data transfer.
 const SYNC_BYTES: RangeInclusive<u64> = 2 << 10..=128 << 10;
 
-/// Each zero-fill writes enough zeros for the appends of this many fsyncs. The zeros reach the disk
-/// with the first of those fsyncs.
+/// When a log writes zeros ahead of its appends, it covers the data that it expects for this many
+/// future fsyncs. The zeros reach the disk with the first of those fsyncs.
 const SYNCS_AHEAD: u64 = 24;
 const STEP_BYTES: RangeInclusive<u64> = 256 << 10..=2 << 20;
 
@@ -36,19 +38,19 @@ const PAGE_BYTES: u64 = 4096;
 
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
-/// The state for writing zeros ahead of one segment's appends, which speeds up small fsyncs, and
-/// the fsync statistics that decide whether to do so.
+/// Tracks the zeros that a log writes to a segment file ahead of its appends to speed up small
+/// fsyncs. Also holds the fsync statistics that decide whether to write them.
 #[derive(Debug, Default)]
 pub(super) struct ZeroFill {
-    /// The number of fsyncs in the current measurement window. The `since` field holds the time and
-    /// the segment size at the window's start.
+    /// The number of fsyncs counted since the log last decided whether to write zeros ahead of its
+    /// appends. The `since` field holds the time and the segment size when counting began.
     syncs: u64,
     since: (i64, u64),
-    /// Average bytes appended per fsync in the last measurement window. `None` if that window did
-    /// not qualify the segment for zero-fill.
+    /// The average number of bytes appended per fsync, as last measured. `None` if the measurement
+    /// showed that the log should not write zeros ahead of its appends.
     each: Option<u64>,
-    /// The file position up to which zeros were written ahead of the appends. At most the segment's
-    /// size if no zeros remain.
+    /// The position in the segment file up to which zeros were written ahead of the appends. Once
+    /// appends have overwritten all the zeros, it is no greater than the segment's size.
     until: u64,
     /// Whether zeros were ever written after the segment's last batch, in which case the file's
     /// length on disk may still include them.
@@ -56,18 +58,20 @@ pub(super) struct ZeroFill {
 }
 
 impl ZeroFill {
-    /// Whether zeros may follow the first `size` bytes of the file.
+    /// Whether the segment file may contain preallocated zeros after its first `size` bytes.
     pub(super) fn extends_past(&self, size: u64) -> bool {
         self.until > size
     }
 
-    /// Records that the file was truncated after its last batch.
+    /// Records that the segment file was truncated after its last batch, which removed any
+    /// preallocated zeros.
     pub(super) fn note_cut(&mut self) {
         *self = Self { were_written: self.were_written, ..Self::default() };
     }
 
-    /// Counts an upcoming fsync of a segment that holds `size` bytes. If zeros should be written
-    /// before that fsync, returns the file position up to which to write them, at most `limit`.
+    /// Counts an upcoming fsync of a segment that holds `size` bytes, and decides whether to write
+    /// zeros ahead of the appends first. If so, returns the file position up to which to write
+    /// them, at most `limit`.
     fn due(&mut self, size: u64, limit: u64, now_ms: i64) -> Option<u64> {
         if self.syncs == SYNCS {
             let (since_ms, before) = self.since;
@@ -126,7 +130,7 @@ impl PartitionLog {
         Ok(Some(file))
     }
 
-    /// Whether the active segment's file may end in zeros.
+    /// Whether the active segment's file may end in zeros that the log wrote ahead of its appends.
     pub(super) fn has_zeros(&self) -> bool {
         let base = self.active_base();
         self.preallocation.is_of(base)

@@ -32,7 +32,8 @@ pub(crate) enum ProducerChecks {
     /// The append comes from one of the node's own coordinators, so epochs are checked but sequence
     /// numbers are not.
     Coordinator,
-    /// Replication and recovery: nothing is checked, because the leader already did.
+    /// The batches come from replication or log recovery, so the producer state is not checked. The
+    /// leader has already checked it.
     Replay,
 }
 
@@ -43,8 +44,8 @@ pub(crate) struct ProducerAppend {
     rules: ProducerChecks,
     /// The producer's state before the append.
     current: ProducerEntry,
-    /// The producer's state after the append. Its list of recent batches holds only this append's
-    /// batches.
+    /// The producer's state after the append. Its history of recent batches, used for duplicate
+    /// detection, holds only the newly appended batches.
     updated: ProducerEntry,
     started: SmallVec<[Offset; 1]>,
 }

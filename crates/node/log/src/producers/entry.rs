@@ -132,8 +132,8 @@ impl ProducerEntry {
             .find(|batch| batch.first_sequence() == first && batch.last_sequence == last)
     }
 
-    /// Merges in the producer's state after an append. `updated` lists only the newly appended
-    /// batches as its recent batches.
+    /// Updates the producer's state from `updated`, its state after an append. The recent batches
+    /// in `updated` are only the newly appended ones, and are added to the existing history.
     pub(crate) fn apply(&mut self, updated: &Self) {
         if self.producer_epoch != updated.producer_epoch {
             self.window = RecentBatches::EMPTY;

@@ -50,7 +50,8 @@ enum Expected {
     Fenced,
 }
 
-/// Every batch that was appended: epoch, first sequence, count, offset.
+/// The test's reference model of a producer: the epoch, first sequence number, record count and
+/// offset of every batch that it appended.
 #[derive(Default)]
 struct Model(Vec<(i16, i32, i32, i64)>);
 

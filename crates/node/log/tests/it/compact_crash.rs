@@ -22,14 +22,15 @@ impl Rng {
     }
 }
 
-/// The expected state after `changes` disk operations.
+/// The state that a crash test expects the log to have after the first `changes` operations on the
+/// simulated disk.
 struct Expected {
     changes: usize,
     /// The offset below which all records were synced to disk.
     durable: i64,
-    /// Below this offset each key has at most one record.
+    /// The offset below which the log is fully compacted, so that each key has at most one record.
     cleaned: i64,
-    /// No compaction has touched this or a later offset.
+    /// The offset from which on no compaction has changed the log.
     touched: i64,
     sequences: BTreeMap<i64, i32>,
 }
@@ -80,7 +81,7 @@ fn run(seed: u64, steps: u32) -> (World, Vec<Expected>) {
     (world, known)
 }
 
-/// Prints the crash state if a check panics.
+/// A guard that prints a description of the simulated crash if a test assertion panics.
 struct Context<'a>(&'a str);
 
 impl Drop for Context<'_> {
@@ -91,7 +92,8 @@ impl Drop for Context<'_> {
     }
 }
 
-/// Checks the invariants after a crash at `changes` disk operations.
+/// Checks that the log recovers correctly from a simulated crash after the first `changes` disk
+/// operations.
 fn check(work: &World, known: &[Expected], changes: usize, crash: Crash, context: &str) {
     let _context = Context(context);
     let disk = work.disk.crashed_at(changes, crash).unwrap();

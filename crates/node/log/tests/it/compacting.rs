@@ -148,7 +148,7 @@ pub(crate) fn consume(log: &mut PartitionLog, from: Offset, bytes_max: usize) ->
     seen
 }
 
-/// An operation in the random workload.
+/// One operation, such as an append or a compaction, in the randomized compaction test.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
     /// One of the producers appends a batch. Each record is given as its key and whether it has a
@@ -165,7 +165,7 @@ pub(crate) enum Op {
     },
     Roll,
     Compact,
-    /// A compaction whose key map holds only this many keys.
+    /// Runs a compaction whose key-to-offset map has room for only the given number of keys.
     CompactSome(u8),
     /// The test's clock advances by this many milliseconds.
     Wait(i64),
@@ -206,19 +206,21 @@ pub(crate) struct World {
     pub(crate) log: PartitionLog,
     pub(crate) config: LogConfig,
     pub(crate) now_ms: i64,
-    /// Every record that was appended, and the transaction it is part of.
+    /// Every record that the test appended, each with the index of its transaction, if it belongs
+    /// to one.
     pub(crate) written: Vec<(Seen, Option<usize>)>,
-    /// For each transaction: `None` while it is open, then whether it was committed and the offset
-    /// of its marker.
+    /// The outcome of each transaction in the test: whether it committed, and the offset of its
+    /// marker. `None` while the transaction is open.
     pub(crate) txns: Vec<Option<(bool, i64)>>,
     pub(crate) open: BTreeMap<u8, usize>,
     pub(crate) sequences: BTreeMap<i64, i32>,
-    /// Below this offset each key has at most one record.
+    /// The offset below which the log is fully compacted, so that each key has at most one record.
     pub(crate) cleaned: i64,
-    /// No compaction has touched this or a later offset.
+    /// The offset from which on no compaction has changed the log.
     pub(crate) touched: i64,
     pub(crate) counter: u32,
-    /// Whether a crash may have shortened the log, so that the sequence numbers are unknown.
+    /// Whether the log was reopened after a simulated crash. The crash may have shortened it, so
+    /// the test no longer knows the producers' sequence numbers.
     pub(crate) is_restored: bool,
 }
 

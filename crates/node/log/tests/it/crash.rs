@@ -29,13 +29,15 @@ struct Written {
     epoch: i32,
 }
 
-/// The expected state after `changes` disk operations.
+/// The state that a crash test expects the log to have after the first `changes` operations on the
+/// simulated disk.
 #[derive(Clone, Debug)]
 struct Expected {
     changes: usize,
     /// The offset below which all records were synced to disk.
     flushed: i64,
-    /// The index in `lineages` of the log's current history. Each truncation starts a new history.
+    /// The version of the log's content that is current, as an index into the workload's
+    /// `lineages`. Each truncation starts a new version.
     lineage: usize,
     /// The highest requested log start offset.
     log_start: i64,
@@ -44,7 +46,8 @@ struct Expected {
 struct Workload {
     disk: SimDisk,
     config: LogConfig,
-    /// Every history of the log, as its records by offset. Each truncation starts a new history.
+    /// Every version of the log's content during the test, each as a map from offset to record.
+    /// Each truncation starts a new version.
     lineages: Vec<BTreeMap<i64, Written>>,
     known: Vec<Expected>,
     current: Expected,
@@ -143,7 +146,8 @@ fn batch_starts(log: &mut PartitionLog) -> Vec<Offset> {
     starts
 }
 
-/// Runs the workload, recording the expected state and disk operation count after each step.
+/// Runs `steps` random log operations from `seed`. After each one, records the log's expected state
+/// and the number of disk operations so far.
 fn run(seed: u64, steps: u32) -> Workload {
     let config = LogConfig {
         segment_bytes: 2500,
@@ -269,7 +273,8 @@ fn run(seed: u64, steps: u32) -> Workload {
     work
 }
 
-/// Checks the invariants after a crash at `changes` disk operations.
+/// Checks that the log recovers correctly from a simulated crash after the first `changes` disk
+/// operations.
 fn check(work: &Workload, changes: usize, disk: &SimDisk, context: &str) {
     // The interrupted step may or may not have taken effect.
     let done = work.known.iter().rev().find(|known| known.changes <= changes);

@@ -22,8 +22,8 @@ const EMFILE: i32 = 24;
 struct ScarceDisk {
     disk: SimDisk,
     open: Arc<AtomicUsize>,
-    /// The limit on open files that the disk enforces. The `announced` field holds the limit that
-    /// it reports to the log.
+    /// The number of open files beyond which the test disk refuses to open more. It can differ from
+    /// the limit that the disk reports to the log (`announced`).
     limit: AtomicUsize,
     announced: usize,
     most: AtomicUsize,

@@ -36,8 +36,9 @@ fn left(offsets: &[i64]) -> Bytes {
     builder.finish().unwrap()
 }
 
-/// The record offsets of each test batch. There are gaps of all sizes before, within and between
-/// batches, followed by contiguous batches as written after compaction was disabled.
+/// Returns the record offsets of each test batch. The first batches have offset gaps of all sizes,
+/// as compaction leaves them. The last ones are contiguous, as if written after compaction was
+/// disabled.
 fn batches() -> Vec<Vec<i64>> {
     let mut batches = vec![vec![7], vec![9, 12], vec![13], vec![40, 41, 49]];
     let mut next = 60;
@@ -119,8 +120,8 @@ fn gaps_are_no_damage_whatever_a_crash_leaves() {
     }
 }
 
-/// A Kafka follower starts a segment at the first batch after a gap, so the previous segment ends
-/// earlier.
+/// Checks that a log accepts an offset gap between two segments. A Kafka follower creates one when
+/// it starts a segment at the first batch after a gap.
 #[test]
 fn a_segment_may_begin_behind_a_gap() {
     let (disk, directory, log) = fresh(&config());
@@ -138,7 +139,8 @@ fn a_segment_may_begin_behind_a_gap() {
     assert_eq!(log.log_end_offset(), offset(12));
 }
 
-/// A flipped bit in a base offset is not covered by the checksum, but the next batch reveals it.
+/// Checks that a corrupt base offset is not mistaken for a compaction gap. The checksum does not
+/// cover the base offset, but the next batch reveals the corruption.
 #[test]
 fn a_wrong_offset_is_no_gap() {
     let (disk, directory, mut log) = fresh(&config());

@@ -41,7 +41,8 @@ fn append_next(log: &mut PartitionLog, index: usize) {
     log.set_high_watermark(log.log_end_offset());
 }
 
-/// Pairs of a disk operation count and each log's durable offset at that point.
+/// A history for a crash test. Each entry holds a number of disk operations, and the offset up to
+/// which each log was synced after that many.
 type Expected = Vec<(usize, Vec<i64>)>;
 
 fn run(logs: usize) -> (SimDisk, Expected) {

@@ -23,7 +23,8 @@ fn value(at: i64) -> Vec<u8> {
     format!("value-{at}-{}", "abcdefgh".repeat(4)).into_bytes()
 }
 
-/// How the log is loaded.
+/// The way in which a test reopens the log: from saved state, from its files, or with crash
+/// recovery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Start {
     /// The log is restored from the manifest, the state saved at a clean shutdown.

@@ -92,8 +92,8 @@ fn an_epoch_without_records_is_forgotten_by_a_truncation_that_cuts_nothing() {
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch::NONE), None);
 }
 
-/// If the log accepted the older epoch, the newer epoch's records would have no epoch, and
-/// followers would truncate too far.
+/// Checks that a log rejects a leader epoch older than that of its existing records. If it accepted
+/// the epoch, those records would be left without one, and followers would truncate too far.
 #[test]
 fn an_epoch_below_that_of_records_before_it_is_refused() {
     let (_disk, _directory, mut log) = fresh(&config());
@@ -211,8 +211,8 @@ fn a_flush_that_began_before_a_truncation_proves_nothing_after_it() {
     assert_eq!(log.flush(NOW).unwrap(), offset(14));
 }
 
-/// Segments that were sealed while a flush ran wait for the next one, whatever retention removed
-/// meanwhile.
+/// Checks that a segment that is rolled while a flush runs is synced by the next flush, even if
+/// retention removed other segments meanwhile.
 #[test]
 fn a_segment_sealed_during_a_flush_is_synced_by_the_next() {
     let (disk, directory, mut log) = fresh(&config());

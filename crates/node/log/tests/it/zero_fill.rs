@@ -16,7 +16,8 @@ fn config() -> LogConfig {
     LogConfig { preallocate: true, segment_bytes: 1 << 20, ..LogConfig::default() }
 }
 
-/// Appends and flushes `times` times, `apart_ms` apart.
+/// Appends to the log and flushes it `times` times, with `bytes` bytes per append and `apart_ms`
+/// milliseconds between appends.
 fn write(log: &mut PartitionLog, times: usize, (bytes, apart_ms): (usize, i64)) {
     for now_ms in (0..).map(|number| NOW + number * apart_ms).take(times) {
         append(log, &[&vec![b'x'; bytes]]);

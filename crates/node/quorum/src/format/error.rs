@@ -5,7 +5,7 @@ use std::io;
 /// The log directories cannot be formatted. The messages match Kafka's.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// Formatting failed for the given reason.
+    /// The storage directories were not formatted. Holds the message that explains why.
     #[error("{0}")]
     Refused(String),
     /// The format command cannot print its output.
@@ -14,7 +14,8 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Creates a `Refused` error with `reason`.
+    /// Creates the error that says that the storage directories were not formatted, with `reason`
+    /// as its message.
     pub fn refused(reason: impl Into<String>) -> Self {
         Self::Refused(reason.into())
     }

@@ -17,7 +17,8 @@ const NOW: i64 = 1_700_000_000_000;
 const LEADER: BrokerId = BrokerId::new(1);
 const OBSERVER: BrokerId = BrokerId::new(2);
 
-/// A sole voter with one topic, and an observer that follows it.
+/// A test quorum of two nodes: the only voter, whose metadata has one topic, and an observer that
+/// fetches from it.
 struct Pair {
     simulation: Simulation,
     leader: Core,
@@ -61,7 +62,8 @@ impl Pair {
         }
     }
 
-    /// Exchanges messages for `millis` milliseconds. `pass` may tamper with each response.
+    /// Lets the test's voter and observer exchange Raft messages for `millis` milliseconds. Each
+    /// response goes through `pass`, which may corrupt it.
     fn talk(&mut self, millis: u64, pass: impl Fn(PeerResponse) -> PeerResponse) {
         for _ in 0..millis {
             let events = std::mem::take(&mut self.to_observer);

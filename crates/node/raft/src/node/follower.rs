@@ -12,11 +12,12 @@ use crate::role::{Connection, Follower, PendingRequest, Role, SnapshotFetch};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
 /// Milliseconds that a follower waits before it starts an election after the leader refuses a
-/// connection. The other voters notice the failure within a retry or two, and their pre-votes are
-/// needed.
+/// connection. The follower needs the other voters' pre-votes, and they take a retry or two to
+/// notice the failure.
 const REFUSED_DELAY_MS: u64 = 50;
-/// Milliseconds added to a follower's election delay for each voter with a lower node ID, not
-/// counting the leader that refused the connection. The staggering avoids split votes.
+/// Extra milliseconds that a follower waits before it starts an election after the leader refuses a
+/// connection. They are added once for each voter with a lower node ID, not counting that leader.
+/// The staggering avoids split votes.
 const REFUSED_DELAY_STEP_MS: u64 = 100;
 
 impl RaftNode {
@@ -131,8 +132,9 @@ impl RaftNode {
         self.connections.values().any(|known| matches!(known, Connection::InFlight { .. }))
     }
 
-    /// Whether to fetch from the current leader. An observer cannot start an election, so after the
-    /// fetch timeout it looks for another leader instead.
+    /// Whether this node should send its next fetch to the leader that it knows. An observer stops
+    /// doing so after the fetch timeout and looks for another leader, because it cannot start an
+    /// election.
     fn may_ask_leader(&self, follower: &Follower, now: Millis) -> bool {
         self.is_ready(follower.leader) && (self.is_voter() || now < follower.fetch_timeout_at)
     }
@@ -217,9 +219,9 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Updates `complete_as_of`, the time as of which this node is known to have all committed
-    /// records, from the leader's high watermark in response to a fetch sent at `at`. A leader that
-    /// has committed nothing in its own epoch is ignored, because its predecessor's commits may be
+    /// Records the high watermark that the leader reported for a fetch sent at time `at`. Once this
+    /// node reaches that offset, it is known to be up to date as of `at`. The report is ignored if
+    /// the leader has committed nothing in its own epoch, because its predecessor's commits may be
     /// above its high watermark.
     pub(super) fn note_leader_high_watermark(
         &mut self,
@@ -298,10 +300,10 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Shortens the fetch timeout after a previously responsive leader refuses a connection. This
-    /// node grants pre-votes from now on and soon requests one, unless the leader responds first.
-    /// Voters that still reach the leader reject the pre-vote, so one bad connection cannot depose
-    /// it.
+    /// Brings the next election forward after a previously responsive leader refuses a connection.
+    /// From now on this node grants pre-votes, and it soon requests them itself unless the leader
+    /// responds first. Voters that still reach the leader reject the pre-vote, so one bad
+    /// connection cannot depose it.
     pub(super) fn suspect_leader(&mut self, now: Millis, refusing: BrokerId) {
         let others = self.config.voters.iter().filter(|voter| voter.id != refusing);
         let rank = others.take_while(|voter| voter.id != self.config.local.id).count();

@@ -154,9 +154,9 @@ impl RaftNode {
         self.note_contact(now, replica);
     }
 
-    /// Advances the high watermark to the largest offset that a majority has synced, if that
-    /// includes a record of the leader's own epoch. Only then is every later leader guaranteed to
-    /// have those records.
+    /// Advances the high watermark to the largest offset that a majority of the voters has synced.
+    /// It advances only once that majority has a record of the leader's own epoch. Only then is
+    /// every later leader guaranteed to have those records.
     pub(super) fn advance_high_watermark(&mut self, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else { return };
         let mut ends: Vec<Offset> = self
@@ -262,5 +262,6 @@ impl RaftNode {
     }
 }
 
-/// Maximum number of replicas that a leader tracks. Observers are brokers, and no cluster has more.
+/// Maximum number of replicas, including observers, whose replication progress a leader tracks.
+/// Every observer is a broker, and no cluster has this many brokers.
 const PROGRESS_MAX: usize = 10_000;

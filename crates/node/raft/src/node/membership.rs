@@ -24,17 +24,17 @@ pub enum VoterChangeError {
     /// This node is not the leader, and only the leader may change the voter set.
     #[error("this node is not the leader")]
     NotLeader,
-    /// This leader has not committed a record of its epoch, so an earlier leader's change may be
-    /// pending.
+    /// The voter set cannot change yet, because this leader has not committed a record in its own
+    /// epoch. An earlier leader's voter change may still be pending.
     #[error("the leader has not committed a record of its epoch yet")]
     NothingCommitted,
     /// The previous voter change, at this log offset, is not committed yet.
     #[error("the voter change at offset {0} is not committed yet")]
     Pending(Offset),
-    /// The node is a voter already.
+    /// The node to add is already a voter.
     #[error("node {0} is already a voter")]
     Duplicate(BrokerId),
-    /// There is no such voter.
+    /// The node to remove or update is not a voter.
     #[error("node {0} with this directory id is not a voter")]
     NotFound(BrokerId),
     /// The last voter cannot be removed.
@@ -50,9 +50,9 @@ pub enum VoterChangeError {
 const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
 
 impl RaftNode {
-    /// Checks that this leader may append a change of the voter set now. Changes happen one at a
-    /// time and after a commit in the leader's epoch, so that the majorities before and after
-    /// always overlap.
+    /// Checks that this leader may append a change of the voter set now. Only one change may be
+    /// pending at a time, and the leader must first have committed a record in its own epoch. This
+    /// ensures that the majorities of the old and new voter sets overlap.
     pub fn check_voter_change(
         &self,
         now: Millis,
@@ -109,8 +109,8 @@ impl RaftNode {
             && (self.config.voters.get(id).is_some() || self.located.contains(&id))
     }
 
-    /// Whether this leader's removal from the voter set is committed. The node stays leader until
-    /// then, in order to commit the removal.
+    /// Whether this leader has been removed from the voter set and that removal is committed. A
+    /// removed leader keeps leading until then, in order to commit the removal.
     pub(super) fn is_removal_committed(&self) -> bool {
         let last = self.voters_in_log.last().map(|(offset, _)| *offset);
         !self.is_voter()

@@ -50,8 +50,8 @@ struct Machine {
     flush_at: Option<u64>,
     restart_at: u64,
     incoming: Vec<Entry>,
-    /// The log start offset. The `entries` field keeps the earlier records, which stand in for the
-    /// snapshot's content.
+    /// The simulated node's log start offset. Earlier records are not deleted from its `entries`,
+    /// because they stand in for the snapshot's content.
     log_start: usize,
     /// The end offset and epoch of the latest snapshot, which covers all records before that
     /// offset.
@@ -73,7 +73,8 @@ struct World {
     next_payload: u64,
     /// The initial voter set.
     first_voters: VoterSet,
-    /// The voter set of each voters record, keyed by the payload number of the record's log entry.
+    /// The voter sets that the simulation has appended to Raft logs. A simulated log entry holds
+    /// only a number as its payload, and that number is the key.
     voter_records: BTreeMap<u64, VoterSet>,
     /// Whether the simulation changes the voter set and trims logs with snapshots.
     changes: bool,
@@ -97,7 +98,8 @@ impl World {
         Self::with_voters(seed, nodes, nodes, false)
     }
 
-    /// The first `voters` nodes are voters. The others are observers until they are added.
+    /// Creates a simulated Raft cluster of `nodes` nodes. The first `voters` of them are voters,
+    /// and the others are observers until they are added.
     fn with_voters(seed: u64, nodes: usize, voters: usize, changes: bool) -> Self {
         let mut world = Self {
             rng: Rng(seed),
@@ -287,7 +289,8 @@ impl World {
         }
     }
 
-    /// Serves a snapshot chunk. One log entry represents one byte.
+    /// Answers a FetchSnapshot request in the simulation. Each log entry in a simulated snapshot
+    /// counts as one byte.
     fn serve_snapshot(
         &mut self,
         at: usize,
@@ -355,7 +358,7 @@ impl World {
         self.step(at, Input::Snapshots { earliest: id, latest: id });
     }
 
-    /// Adds or removes a voter, if a leader may.
+    /// Makes the simulated leader add or remove a voter, if Raft allows a voter change now.
     fn change_voters(&mut self) {
         let now = Millis::new(self.now);
         let chosen = key(self.rng.below(self.machines.len() as u64) as usize);
@@ -519,8 +522,8 @@ fn summaries(from: usize, entries: &[Entry]) -> Vec<BatchSummary> {
         .collect()
 }
 
-/// Simulates a quorum, first with injected faults and then without. Returns the number of elections
-/// won and of records committed in the phase with faults.
+/// Simulates a Raft quorum, first with injected faults and then without. Returns two counts from
+/// the phase with faults: the elections won and the records committed.
 fn run(seed: u64, nodes: usize, millis: u64) -> (usize, usize) {
     println!("seed {seed}, {nodes} nodes");
     finish(World::new(seed, nodes), seed, millis)

@@ -460,9 +460,8 @@ fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
     assert_eq!((fetch.offset, fetch.last_epoch), (Offset::new(50), epoch(1)));
 }
 
-/// An observer cannot start an election, so it must discover the new leader. It waits for the
-/// silent leader only once, then polls the responsive voters until one of them names the new
-/// leader.
+/// Checks that an observer waits only once for a leader that stopped responding. It cannot start an
+/// election, so it then polls the responsive voters until one of them names the new leader.
 #[test]
 fn an_observer_does_not_wait_twice_for_a_silent_leader() {
     let (mut node, _) = following(&[2, 3, 4]);

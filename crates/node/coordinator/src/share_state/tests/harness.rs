@@ -14,7 +14,7 @@ use std::time::Duration;
 /// A log record with its offset.
 pub(super) type Entry = (Offset, CoordinatorRecord);
 
-/// Partitions per topic.
+/// The number of partitions that each test topic has.
 const PARTITIONS: i32 = 3;
 
 pub(super) struct World {
@@ -23,9 +23,10 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) log: Vec<Entry>,
     next_offset: i64,
-    /// While set, the high watermark does not advance.
+    /// While this is set, the simulated log's high watermark does not advance, so appended records
+    /// stay uncommitted.
     pub(super) holds_commits: bool,
-    /// The error that the next append fails with.
+    /// An error to inject into the next append to the simulated log.
     pub(super) failure: Option<ErrorCode>,
     pub(super) replies: Vec<(ReplyToken, ShareStateReply)>,
     next_token: u64,

@@ -162,7 +162,8 @@ impl Runner {
         }
     }
 
-    /// Prints the records appended since the last call.
+    /// Adds to the scenario's output the records that the share coordinator appended since this
+    /// method was last called.
     fn log(&mut self) {
         for (offset, record) in self.world.log.clone() {
             if offset < self.logged {

@@ -11,10 +11,11 @@ use keld_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 /// members.
 const DYNAMIC: usize = 2;
 
-/// The optional fields that a heartbeat includes.
+/// Selects the optional fields that a simulated consumer includes in its ConsumerGroupHeartbeat
+/// request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HeartbeatFields {
-    /// Whether to report the owned partitions.
+    /// Whether the simulated consumer's heartbeat lists the partitions that it owns.
     pub(super) owned: bool,
     /// The subscription to send, if any, as a bit mask that selects topics and a regex.
     pub(super) reads: Option<u8>,
@@ -41,8 +42,8 @@ impl TestConsumer {
         }
     }
 
-    /// Sends this simulated consumer's join or regular heartbeat. A reply that is not immediate
-    /// counts as lost.
+    /// Sends this simulated consumer's ConsumerGroupHeartbeat, joining the group if needed. If the
+    /// coordinator does not reply immediately, the test treats the reply as lost.
     pub(super) fn report(
         &mut self,
         world: &mut World,

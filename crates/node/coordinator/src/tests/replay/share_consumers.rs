@@ -6,7 +6,8 @@ use keld_wire::Str;
 use keld_wire::messages::{InitializeShareGroupStateRequest, ShareGroupHeartbeatRequest};
 use std::collections::BTreeSet;
 
-/// The member epochs of one share group, and its pending initialization requests.
+/// The test's view of one share group: its members' epochs and its unanswered requests to
+/// initialize share partition state.
 #[derive(Debug, Default)]
 pub(super) struct TestShareGroup {
     epochs: [i32; 3],

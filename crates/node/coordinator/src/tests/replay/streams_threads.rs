@@ -36,8 +36,8 @@ impl TestStreamsThread {
         }
     }
 
-    /// Sends this simulated streams thread's join or regular heartbeat. A reply that is not
-    /// immediate counts as lost.
+    /// Sends this simulated streams thread's StreamsGroupHeartbeat, joining the group if needed. If
+    /// the coordinator does not reply immediately, the test treats the reply as lost.
     pub(super) fn report(&mut self, world: &mut World, group: &str, place: usize, owned: bool) {
         let joins = self.epoch == 0;
         let tells = |tasks: &Vec<TaskIds>| (joins || owned).then(|| tasks.clone());

@@ -24,7 +24,8 @@ impl Runner {
         self.world.know_topics();
     }
 
-    /// Sets the configs of all groups.
+    /// Runs the scenario command that sets the group configs, which apply to every group in the
+    /// test.
     pub(super) fn settings(&mut self, command: &Given<'_>) {
         let settings = &mut self.world.topics.settings;
         let known = *settings;

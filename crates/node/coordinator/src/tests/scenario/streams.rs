@@ -37,9 +37,9 @@ impl Runner {
 
     /// Runs the scenario command
     /// `work GROUP member=M epoch=E process=P runs=0-1 copies=0-2 reads=t keeps=C through=R`, which
-    /// sends a StreamsGroupHeartbeat. A join sends a topology with the source topics `reads` and
-    /// the changelog topic C. With R, the input is repartitioned through that topic into a second,
-    /// stateful subtopology.
+    /// sends a StreamsGroupHeartbeat. A joining member sends a topology with the source topics in
+    /// `reads` and the changelog topic in `keeps`. If `through` is given, the input is
+    /// repartitioned through that topic into a second, stateful subtopology.
     pub(super) fn work(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
         let joins = member_epoch == 0;
@@ -123,7 +123,8 @@ impl Runner {
         }
     }
 
-    /// The encoded metadata and current assignment values of a member, in Kafka's format.
+    /// Encodes the values of a streams group member's metadata record and current assignment
+    /// record, in Kafka's format.
     pub(super) fn streams_member_values(epoch: i32) -> [Bytes; 2] {
         let current = StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: epoch,

@@ -18,9 +18,10 @@ pub(super) struct World {
     pub(super) now: Now,
     pub(super) log: Vec<Entry>,
     pub(super) next_offset: i64,
-    /// While set, the high watermark does not advance.
+    /// While this is set, the simulated log's high watermark does not advance, so appended records
+    /// stay uncommitted.
     pub(super) holds_commits: bool,
-    /// The error that the next append fails with.
+    /// An error to inject into the next append to the simulated log.
     pub(super) failure: Option<ErrorCode>,
     /// Replies to clients that the test has not consumed yet.
     pub(super) replies: Vec<(ReplyToken, TransactionReply)>,
@@ -28,12 +29,12 @@ pub(super) struct World {
     pub(super) ended: Vec<EndedTransaction>,
     next_token: u64,
     next_producer_id: i64,
-    /// The reply token of the test's request for transaction markers to write, while that request
-    /// waits for work.
+    /// The reply token of the test's pending `fetch_pending_markers` call, which is answered once
+    /// there are transaction markers to write.
     runner: Option<ReplyToken>,
     owes_producer_id: bool,
-    /// The unanswered calls that the test made on the broker's behalf, by reply token. A call that
-    /// reports written markers maps to its transaction.
+    /// The test's unanswered calls to the coordinator in the role of the broker, by reply token.
+    /// For a call that reports written transaction markers, the value is that transaction.
     reports: BTreeMap<ReplyToken, Option<EndedTransaction>>,
 }
 
@@ -71,7 +72,8 @@ impl World {
         ProducerId::new(self.next_producer_id - 1)
     }
 
-    /// Sends a request, and retries with a new producer ID if the shard needs one.
+    /// Sends a request to the transaction coordinator, and retries with an unused producer ID if
+    /// the coordinator asks for one.
     pub(super) fn ask(
         &mut self,
         request: impl Fn(&mut TransactionShard, Option<ProducerId>, ReplyToken, Now) -> TransactionStep,

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// A randomly generated test event. Its numbers are indexes into the producers and transactions
-/// that exist when it runs, so every sequence of events is valid.
+/// A randomly generated test event. The numbers in it are indexes into the producers or
+/// transactions that exist when the event runs, so every sequence of events is valid.
 #[derive(Clone, Debug)]
 enum Event {
     Initialize { name: usize, as_of: Option<usize> },
@@ -70,10 +70,12 @@ struct History {
     open: BTreeMap<ReplyToken, Open>,
     /// Every producer ID and epoch returned for each transactional ID, in order.
     told: [Vec<Producer>; 3],
-    /// Whether the coordinator confirmed a commit (`true`) or an abort to each producer that ended
-    /// a transaction, keyed by the transactional ID's index and the producer.
+    /// The outcome that the coordinator confirmed to each producer that ended a transaction: `true`
+    /// for a commit, `false` for an abort. The key is the index of the transactional ID, and the
+    /// producer.
     promised: BTreeMap<(usize, Producer), bool>,
-    /// The outcome of each transaction, by transactional ID and the markers' producer ID and epoch.
+    /// Whether each transaction committed (`true`) or aborted. The key is the transactional ID, and
+    /// the producer ID and epoch in the transaction's markers.
     outcomes: BTreeMap<(String, Producer), bool>,
 }
 
@@ -240,7 +242,8 @@ impl History {
     }
 }
 
-/// Compares the live state with replays of the log.
+/// Asserts that the running coordinator's state equals the state rebuilt by replaying its log, with
+/// and without compaction.
 fn check(world: &World, prefix: usize, drops_tombstones: bool) {
     let live = digest(&world.shard);
     assert_eq!(live, digest(&world.load(&world.log)), "replay differs");

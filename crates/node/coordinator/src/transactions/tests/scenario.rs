@@ -174,7 +174,8 @@ impl Runner {
         self.shown = 0;
     }
 
-    /// Injects a record as if another node had written it.
+    /// Runs the scenario command that injects a `__transaction_state` record, as if another broker
+    /// had written it.
     fn given(&mut self, command: &Given<'_>) {
         let status = command.option("status").unwrap_or("Empty");
         let status = (0..6).filter_map(TransactionStatus::of_id).find(|it| it.name() == status);
@@ -209,7 +210,8 @@ impl Runner {
         }
     }
 
-    /// Prints the records appended since the last call.
+    /// Adds to the scenario's output the records that the transaction coordinator appended since
+    /// this method was last called.
     fn log(&mut self) {
         for (_, record) in self.world.log.clone().into_iter().skip(self.logged) {
             let line = match record::parse(&record) {

@@ -38,17 +38,17 @@ struct Machine {
     election: Option<ElectionState>,
     entries: Vec<Entry>,
     flushed: usize,
-    /// The log start offset. The `entries` field keeps the earlier records, which stand in for the
-    /// snapshot's content.
+    /// The simulated node's log start offset. Earlier records are not deleted from its `entries`,
+    /// because they stand in for the snapshot's content.
     log_start: usize,
     snapshot: Option<OffsetAndEpoch>,
     node: Option<RaftNode>,
-    /// Whether flushes are suspended.
+    /// Whether the scenario has paused this node's disk, so that its log flushes do not complete.
     is_disk_held: bool,
     flush_at: Option<u64>,
     incoming: Vec<Entry>,
     partial: Vec<Entry>,
-    /// The node's status as last printed.
+    /// The node's status text as last printed in the scenario's output, used to print only changes.
     told: String,
 }
 
@@ -59,11 +59,14 @@ pub(super) struct World {
     first_voters: VoterSet,
     wire: BTreeMap<(u64, u64), (i32, i32, Packet)>,
     sequence: u64,
-    /// Unanswered requests: sender, receiver and ID.
+    /// The Raft requests that have not been answered yet, each as the sender's node ID, the
+    /// receiver's node ID and the request ID.
     asked: BTreeSet<(i32, i32, RequestId)>,
-    /// Directed links that drop messages.
+    /// The simulated network links that drop messages, each as a pair of sending and receiving node
+    /// IDs.
     cut: BTreeSet<(i32, i32)>,
-    /// Directed links that delay messages.
+    /// The simulated network links that delay messages, each as a pair of sending and receiving
+    /// node IDs.
     held_links: BTreeSet<(i32, i32)>,
     held: Vec<(i32, i32, Packet)>,
     /// The last packet that each node got.
