@@ -36,11 +36,13 @@ pub struct Append<'a> {
 pub struct Appended {
     /// The offsets and timestamps assigned by the log.
     pub info: AppendInfo,
-    /// The high watermark at which the append is committed.
+    /// The offset that the partition's high watermark must reach for the appended records to be
+    /// committed.
     pub required: Offset,
-    /// The leader epoch of the append.
+    /// The leader epoch in which the records were appended.
     pub leader_epoch: LeaderEpoch,
-    /// Whether the append is already committed.
+    /// Whether the high watermark has already passed the appended records, so that they are
+    /// committed.
     pub is_committed: bool,
     /// Whether the topic's settings require the batch to be flushed to disk before it is
     /// acknowledged, whatever the producer's `acks`.
@@ -94,7 +96,8 @@ impl Partition {
         })
     }
 
-    /// Appends a batch unless `check`, which runs under the partition lock, rejects it.
+    /// Appends a record batch as the leader, unless the callback `check` rejects the append.
+    /// `check` runs under the partition lock.
     #[inline]
     pub(crate) fn append_if(
         self: &Arc<Self>,
@@ -163,8 +166,8 @@ impl Partition {
         outcomes.into_iter().filter_map(|outcome| outcome.or_else(|| appended.next())).collect()
     }
 
-    /// Follows up on appends: advances the high watermark, wakes waiting requests, and submits the
-    /// partition for group commit if needed.
+    /// Does the work that follows appends to the leader's log: advances the high watermark, wakes
+    /// waiting requests, and queues the partition for a disk sync (group commit) if needed.
     pub(crate) fn finish(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
@@ -207,8 +210,8 @@ impl Partition {
         }
     }
 
-    /// Completes when the high watermark has reached `required` while this node leads in
-    /// `leader_epoch`.
+    /// Returns a future that completes when the high watermark reaches the offset `required` while
+    /// this node is the partition's leader in `leader_epoch`.
     pub fn committed(self: &Arc<Self>, required: Offset, leader_epoch: LeaderEpoch) -> Committed {
         Committed { partition: Arc::clone(self), required, leader_epoch, slot: None }
     }
@@ -222,8 +225,8 @@ impl Partition {
         }
     }
 
-    /// Queues this partition for the next round of disk syncs of `committer`, the group committer
-    /// that [`State::submission`](crate::state::State::submission) returned.
+    /// Queues this partition for the next round of disk syncs (group commit) in its log directory.
+    /// Get `committer` from [`State::submission`](crate::state::State::submission).
     pub(crate) fn submit_to(&self, committer: &Arc<Committer>) {
         if let Some(this) = self.this() {
             committer.submit(Some(this), CommitDemand { appends: 1, bytes: 0, is_awaited: true });
@@ -306,7 +309,8 @@ impl Partition {
     }
 }
 
-/// The settings, origin, leader epoch and time of an append.
+/// The context of one append to the leader's log: the topic's settings, whether a client or a
+/// coordinator is writing, the leader epoch and the current time.
 #[derive(Clone, Copy)]
 pub(crate) struct By<'a> {
     pub(crate) settings: &'a Settings,
@@ -323,7 +327,8 @@ impl By<'_> {
 }
 
 impl State {
-    /// Returns the log if this node leads in `epoch` and the ISR is large enough for `acks`.
+    /// Returns the partition's log for an append. Fails unless this node is the leader in `epoch`
+    /// and the ISR is large enough for the producer's `acks`.
     fn leader_for(
         &mut self,
         acks: RequiredAcks,
@@ -375,7 +380,8 @@ impl State {
         Ok(self.note(info, by))
     }
 
-    /// Appends several batches with one write. Returns `None` if they must be appended one by one.
+    /// Appends several record batches to the log with one write. Returns `None` if the caller must
+    /// append the batches one by one instead.
     fn append_together(
         &mut self,
         batches: &mut [Validated],

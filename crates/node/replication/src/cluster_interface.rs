@@ -26,7 +26,8 @@ pub trait ReplicationContext: Send + Sync + Debug {
     /// This broker's epoch.
     fn local_epoch(&self) -> BrokerEpoch;
 
-    /// Whether this broker's leadership [`Lease`](crate::Lease) is valid.
+    /// Whether this broker may still act as a partition leader, that is, whether its
+    /// [`Lease`](crate::Lease) is valid.
     fn holds_lease(&self) -> bool;
 
     /// The current time of the monotonic clock, in milliseconds.

@@ -9,16 +9,18 @@ use std::task::{Context, Poll, Waker};
 /// The partition state that a fetch observed before it decided to wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Seen {
-    /// The fetch's upper bound, such as the high watermark or last stable offset.
+    /// The offset up to which the fetch was allowed to read, such as the high watermark or the last
+    /// stable offset.
     pub end: Offset,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A delayed fetch, which completes when its partitions have received enough bytes or one of them
-/// changes state.
+/// A Fetch request that waits for data. It completes when its partitions have received enough
+/// bytes, or when one of its partitions changes state.
 ///
-/// It may complete early, because bytes that are not yet readable can count, but never late.
+/// The fetch never completes late. It may complete early, because bytes that are not yet readable
+/// can count as received.
 #[derive(Debug)]
 pub struct Waiter {
     missing: AtomicI64,
@@ -32,11 +34,12 @@ struct Inner {
     changes: Changes,
 }
 
-/// The partition changes that a delayed fetch has accumulated.
+/// The changes to a delayed fetch's partitions that happened while the fetch was waiting.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changes {
-    /// The partitions that received bytes, in order of arrival. Each is identified by the token
-    /// under which the delayed fetch registered with it.
+    /// The partitions that received new records while the fetch was waiting, in order of arrival.
+    /// Each partition is given as the number (token) that the fetch chose when it began to watch
+    /// the partition.
     pub places: Vec<u32>,
     /// Whether a partition changed other than by receiving bytes, so that the delayed fetch must
     /// read all its partitions again.
@@ -63,7 +66,8 @@ impl Waiter {
         std::mem::take(&mut self.inner().changes)
     }
 
-    /// Records new bytes for a partition. Returns the waker if the fetch now has enough.
+    /// Tells the delayed fetch that the partition identified by `token` received `bytes` more
+    /// bytes. Returns the fetch's waker if the fetch now has enough bytes to complete.
     fn add(&self, bytes: usize, token: u32) -> Option<Waker> {
         {
             let places = &mut self.inner().changes.places;
@@ -76,7 +80,7 @@ impl Waiter {
         if is_enough { self.finish() } else { None }
     }
 
-    /// Marks the waiter as done and returns its waker.
+    /// Marks the delayed fetch as complete and returns the waker of the task that awaits it.
     fn finish(&self) -> Option<Waker> {
         self.is_done.store(true, Ordering::Release);
         self.inner().waker.take()
@@ -136,7 +140,8 @@ impl Waiters {
         self.waiters.is_empty()
     }
 
-    /// Reports newly readable bytes and collects the wakers of the satisfied fetches.
+    /// Tells the partition's delayed fetches that `bytes` more bytes are readable. Adds the wakers
+    /// of the fetches that now have enough bytes to `woken`.
     pub(crate) fn add(&mut self, bytes: usize, woken: &mut Vec<Waker>) {
         self.waiters.retain(|(waiter, token)| {
             waiter.upgrade().is_some_and(|waiter| {

@@ -15,8 +15,8 @@ pub struct DirtyPartitions {
     partitions: Mutex<Vec<TopicIdPartition>>,
 }
 
-/// A partition's flag that it needs background maintenance, with the node's list to which setting
-/// the flag adds the partition.
+/// Marks one partition as needing background maintenance of its log. Setting the flag also adds the
+/// partition to the node's list of such partitions.
 #[derive(Debug, Default)]
 pub(crate) struct DirtyFlag {
     list: Option<Arc<DirtyPartitions>>,
@@ -42,7 +42,8 @@ impl DirtyPartitions {
 }
 
 impl DirtyFlag {
-    /// Creates a cleared dirty flag. Setting it adds the partition to `list`.
+    /// Creates a partition's "needs background maintenance" flag, initially unset. Setting the flag
+    /// later adds the partition to `list`.
     pub(crate) const fn on(list: Arc<DirtyPartitions>) -> Self {
         Self { list: Some(list), is_listed: false }
     }

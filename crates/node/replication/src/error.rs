@@ -11,7 +11,7 @@ pub enum PartitionError {
     /// This broker is not the leader. NOT_LEADER_OR_FOLLOWER.
     #[error("Leader not local for partition {partition} on broker {broker}")]
     NotLeader {
-        /// The partition.
+        /// The partition that this broker does not lead.
         partition: TopicPartition,
         /// The ID of this broker, which does not lead the partition.
         broker: BrokerId,
@@ -19,7 +19,7 @@ pub enum PartitionError {
     /// The request's leader epoch is older than this broker's. FENCED_LEADER_EPOCH.
     #[error("leader epoch {found} of {partition} is fenced: the current epoch is {current}")]
     FencedLeaderEpoch {
-        /// The partition.
+        /// The partition for which the request had an outdated leader epoch.
         partition: TopicPartition,
         /// The leader epoch in the request.
         found: LeaderEpoch,
@@ -32,7 +32,8 @@ pub enum PartitionError {
          {current}"
     )]
     UnknownLeaderEpoch {
-        /// The partition.
+        /// The partition for which the request had a leader epoch that this broker does not know
+        /// yet.
         partition: TopicPartition,
         /// The leader epoch in the request.
         found: LeaderEpoch,
@@ -42,13 +43,13 @@ pub enum PartitionError {
     /// The partition was deleted. UNKNOWN_TOPIC_OR_PARTITION.
     #[error("partition {partition} was deleted")]
     Deleted {
-        /// The partition.
+        /// The partition that was deleted.
         partition: TopicPartition,
     },
     /// The partition's log directory is offline. KAFKA_STORAGE_ERROR.
     #[error("the log of partition {partition} is in an offline log directory")]
     Offline {
-        /// The partition.
+        /// The partition whose log directory is offline.
         partition: TopicPartition,
     },
     /// Too few replicas are in sync for acks=all. NOT_ENOUGH_REPLICAS.
@@ -56,7 +57,7 @@ pub enum PartitionError {
         "The size of the current ISR : {size} is insufficient to satisfy the min.isr requirement of {min} for partition {partition}, live replica(s) broker.id are : Set({members})"
     )]
     NotEnoughReplicas {
-        /// The partition.
+        /// The partition that has too few in-sync replicas for the write.
         partition: TopicPartition,
         /// The ISR size.
         size: usize,
@@ -71,7 +72,7 @@ pub enum PartitionError {
          satisfy the min.isr requirement of {min}"
     )]
     NotEnoughReplicasAfterAppend {
-        /// The partition.
+        /// The partition that had too few in-sync replicas when the write was committed.
         partition: TopicPartition,
         /// The ISR size.
         size: usize,
@@ -84,7 +85,7 @@ pub enum PartitionError {
         "Replica {replica} is not recognized as a valid replica of {partition} in leader epoch {epoch} with partition epoch {partition_epoch}"
     )]
     UnknownReplica {
-        /// The partition.
+        /// The partition that the unrecognized replica tried to fetch.
         partition: TopicPartition,
         /// The broker ID of the follower that sent the fetch.
         replica: BrokerId,
@@ -101,7 +102,7 @@ pub enum PartitionError {
          {found}, which is not its registered epoch"
     )]
     StaleReplica {
-        /// The partition.
+        /// The partition that the follower tried to fetch.
         partition: TopicPartition,
         /// The broker ID of the follower that sent the fetch.
         replica: BrokerId,
@@ -111,9 +112,9 @@ pub enum PartitionError {
     /// This follower rejected the leader's Fetch response because the response is inconsistent.
     #[error("invalid response from the leader of {partition}: {reason}")]
     RefusedAnswer {
-        /// The partition.
+        /// The partition for which the leader's Fetch response was inconsistent.
         partition: TopicPartition,
-        /// Why the response is invalid.
+        /// Why the follower considers the leader's Fetch response invalid.
         reason: String,
     },
     /// The high watermark is behind the start of the leader's epoch. OFFSET_NOT_AVAILABLE.
@@ -121,7 +122,7 @@ pub enum PartitionError {
         "Failed to fetch offsets for partition {partition} as this partition's high watermark ({high_watermark}) is lagging behind the start offset from the beginning of this epoch ({epoch_start})."
     )]
     OffsetNotAvailable {
-        /// The partition.
+        /// The partition whose offsets were requested.
         partition: TopicPartition,
         /// The current high watermark.
         high_watermark: Offset,
@@ -131,15 +132,16 @@ pub enum PartitionError {
     /// The offset is invalid for DeleteRecords. OFFSET_OUT_OF_RANGE.
     #[error("The offset {offset} for partition {partition} is not valid")]
     InvalidOffset {
-        /// The partition.
+        /// The partition named in the DeleteRecords request.
         partition: TopicPartition,
         /// The invalid offset in the DeleteRecords request.
         offset: Offset,
     },
-    /// A conditional append expected a different log end offset. OFFSET_OUT_OF_RANGE.
+    /// A producer asked to append only if the log ends at a given offset, but the log ends at
+    /// another offset. Reported as OFFSET_OUT_OF_RANGE.
     #[error("partition {partition} ends at offset {end}, not at {expected} as the writer expects")]
     EndsElsewhere {
-        /// The partition.
+        /// The partition that the producer tried to append to.
         partition: TopicPartition,
         /// The log end offset that the producer expected.
         expected: Offset,
@@ -153,7 +155,7 @@ pub enum PartitionError {
          {link}`, which can lose records"
     )]
     Mirror {
-        /// The partition.
+        /// The read-only mirror partition that the client tried to change.
         partition: TopicPartition,
         /// The name of the cluster link.
         link: Arc<str>,
@@ -161,16 +163,16 @@ pub enum PartitionError {
     /// DeleteRecords is not allowed with `cleanup.policy=compact` alone. POLICY_VIOLATION.
     #[error("Records of partition {partition} can not be deleted due to the configured policy")]
     NotDeletable {
-        /// The partition.
+        /// The compacted partition whose records the client tried to delete.
         partition: TopicPartition,
     },
-    /// The batch failed validation.
+    /// The record batch to append failed validation.
     #[error(transparent)]
     Invalid(#[from] ValidateError),
-    /// The log refused the batch.
+    /// The partition's log refused to append the record batch.
     #[error(transparent)]
     Append(AppendError),
-    /// The log failed.
+    /// An operation on the partition's log failed.
     #[error(transparent)]
     Log(#[from] LogError),
 }

@@ -53,14 +53,14 @@ pub struct Fetched {
     pub log_start: Offset,
 }
 
-/// The result of appending fetched records.
+/// The result of a follower appending the records that it fetched from the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerAppend {
     /// The number of fetched bytes that the follower appended to its log.
     pub bytes: usize,
     /// Whether the appended bytes count towards the follower replication throttle.
     pub is_throttled: bool,
-    /// The next position to fetch from.
+    /// The offset and epochs with which the follower sends its next fetch to the leader.
     pub next: FollowerPosition,
 }
 
@@ -84,12 +84,14 @@ pub struct Durable {
 }
 
 impl Partition {
-    /// The position to fetch from, or `None` if this replica is not a follower.
+    /// Returns the offset and epochs with which this replica should fetch from the leader, or
+    /// `None` if this replica is not a follower.
     pub fn follower_position(&self) -> Result<Option<FollowerPosition>, PartitionError> {
         self.state().follower_position()
     }
 
-    /// Whether the follower replication throttle applies to this partition until it is in sync.
+    /// Whether `follower.replication.throttled.replicas` covers this partition, so that its fetches
+    /// from the leader are throttled while the replica is out of sync.
     pub fn is_throttled_following(&self) -> bool {
         self.settings().throttled_following.contains(self.topic_partition().partition)
     }
@@ -165,8 +167,10 @@ impl Partition {
         state.cut(target, false, self.env.clock.wall_ms()).map(Some)
     }
 
-    /// Handles OFFSET_OUT_OF_RANGE: the leader's log ends before this one's end, or starts after
-    /// it. Returns `None` if the response is stale. Blocks on I/O.
+    /// Truncates or restarts this follower's log after the leader answered a fetch with
+    /// OFFSET_OUT_OF_RANGE. That error means that the leader's log ends before the follower's log
+    /// end offset, or starts after it. Returns `None` if the leader's response is stale. Blocks on
+    /// I/O.
     pub fn reset_to_leader(
         &self,
         asked: &FollowerPosition,
@@ -193,7 +197,8 @@ impl Partition {
         Ok(Some(Truncated { log_end, is_below_high_watermark: false }))
     }
 
-    /// Completes when everything below `required` is durable or the leader epoch changes.
+    /// Returns a future that completes when all records below the offset `required` are synced to
+    /// disk, or when the partition's leader epoch changes.
     pub fn durable(self: &Arc<Self>, required: Offset, leader_epoch: LeaderEpoch) -> Durable {
         Durable { partition: Arc::clone(self), required, leader_epoch, slot: None }
     }
@@ -231,7 +236,8 @@ pub(crate) fn append(
     }
 }
 
-/// Whether the log is empty and the first fetched batch spans its start offset.
+/// Whether the follower's log is empty and its log start offset lies inside the first batch fetched
+/// from the leader.
 fn starts_before(log: &PartitionLog, records: &Bytes, first: Offset) -> bool {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     let leading = keld_record::batches(records.clone()).next().and_then(Result::ok);
@@ -277,8 +283,9 @@ impl State {
         }))
     }
 
-    /// Returns the truncation offset for the leader's `diverging` epoch, in response to a fetch
-    /// with `last_fetched_epoch`.
+    /// Returns the offset to which the follower must truncate its log so that it no longer diverges
+    /// from the leader's. `diverging` is the epoch and end offset that the leader returned for a
+    /// fetch that carried `last_fetched_epoch`.
     pub(crate) fn diverges_at(
         &self,
         last_fetched_epoch: Option<LeaderEpoch>,
@@ -308,7 +315,8 @@ impl State {
         PartitionError::RefusedAnswer { partition: self.partition.clone(), reason }
     }
 
-    /// Truncates the log to `target`, or with `is_full` deletes it all and restarts at `target`.
+    /// Truncates the replica's log to the offset `target`. If `is_full` is set, deletes the whole
+    /// log instead and restarts it empty at `target`.
     pub(crate) fn cut(
         &mut self,
         target: Offset,

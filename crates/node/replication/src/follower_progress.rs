@@ -14,16 +14,18 @@ use std::task::Waker;
 
 /// A timestamp earlier than any real one.
 const NEVER_MS: i64 = i64::MIN / 2;
-/// The broker epoch of a fetch that does not include one.
+/// The placeholder broker epoch (−1) for a follower whose Fetch requests carry no broker epoch.
 const NO_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
 /// The maximum number of appends above the high watermark whose sizes the leader tracks
 /// individually. Further appends are merged.
 const UNCOMMITTED_MAX: usize = 1024;
-/// A very large byte count that stands in for the unknown size of the appends made while the
-/// partition had no followers.
+/// A very large byte count that the leader uses when it does not know how many bytes are
+/// uncommitted. The leader does not track the sizes of appends while the partition has no
+/// followers.
 const UNCOUNTED: usize = usize::MAX >> 2;
 
-/// A follower's state, as learned from its fetches.
+/// The leader's view of one follower's replication progress, as learned from the follower's Fetch
+/// requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteReplica {
     /// The follower's broker ID.
@@ -41,7 +43,7 @@ pub struct RemoteReplica {
     pub broker_epoch: Option<BrokerEpoch>,
 }
 
-/// The follower's state carried in a replica fetch.
+/// The information that a follower reports about itself in a Fetch request to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerFetch {
     /// The follower's broker ID.
@@ -50,8 +52,9 @@ pub struct FollowerFetch {
     pub broker_epoch: BrokerEpoch,
     /// The follower's log start offset.
     pub log_start: Offset,
-    /// The request's arrival time in monotonic milliseconds. `None` when a delayed fetch is read
-    /// again, so that it is recorded only once.
+    /// When the follower's Fetch request arrived, in monotonic milliseconds. `None` when the leader
+    /// reads again for a request that has been waiting, so that each request updates the follower's
+    /// progress only once.
     pub arrived_ms: Option<i64>,
 }
 
@@ -84,7 +87,8 @@ impl RemoteReplica {
         }
     }
 
-    /// Whether the follower is at the leader's log end, or was within the last `lag_max_ms`.
+    /// Whether the follower has caught up with the leader's log end offset, either now or at some
+    /// time in the last `lag_max_ms` milliseconds.
     pub(crate) fn is_caught_up(&self, leader_end: Offset, now_ms: i64, lag_max_ms: i64) -> bool {
         self.log_end == leader_end || now_ms - self.last_caught_up_ms <= lag_max_ms
     }
@@ -98,7 +102,8 @@ impl RemoteReplica {
             && (fetched == NO_EPOCH || fetched == status.epoch)
     }
 
-    /// The broker epoch to send in an ISR change.
+    /// Returns the broker epoch that the leader reports for this follower in an AlterPartition
+    /// request, or −1 if the epoch is unknown.
     pub(crate) fn epoch_for_isr_change(&self) -> BrokerEpoch {
         self.broker_epoch.unwrap_or(NO_EPOCH)
     }
@@ -109,7 +114,8 @@ impl RemoteReplica {
         fetch.broker_epoch != NO_EPOCH && known.is_some_and(|known| known > fetch.broker_epoch)
     }
 
-    /// Records a fetch. Returns whether the follower's log end offset changed.
+    /// Updates the leader's view of this follower from one of its Fetch requests. Returns whether
+    /// the follower's log end offset changed.
     pub(crate) fn note_fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -148,7 +154,7 @@ impl RemoteReplica {
 }
 
 impl Followers {
-    /// Whether there are no other replicas.
+    /// Whether the leader tracks no followers for the partition.
     pub(crate) fn is_empty(&self) -> bool {
         self.replicas.is_empty()
     }
@@ -192,7 +198,7 @@ impl Followers {
         self.uncommitted.clear();
     }
 
-    /// Resets every follower for a new leader epoch.
+    /// Resets the leader's view of each follower's progress when a new leader epoch begins.
     pub(crate) fn reset(
         &mut self,
         now_ms: i64,
@@ -212,7 +218,8 @@ impl Followers {
         self.uncommitted.clear();
     }
 
-    /// Whether a replica is in the maximal ISR: the ISR plus a pending expansion.
+    /// Whether replica `id` is in the ISR, or is being added by an ISR change that the controller
+    /// has not confirmed yet. Kafka calls this set the maximal ISR.
     fn is_in_maximal(&self, isr: &[BrokerId], id: BrokerId) -> bool {
         isr.contains(&id) || self.pending.as_ref().is_some_and(|change| change.expands_by(id))
     }
@@ -224,7 +231,8 @@ impl Followers {
         InjectedBug::ShrinkCountsEarly.is_injected() && self.pending.as_ref().is_some_and(leaves)
     }
 
-    /// The size of the maximal ISR.
+    /// The number of replicas that are in the ISR or are being added to it by a pending ISR change
+    /// (the maximal ISR).
     pub(crate) fn maximal_size(&self, isr: &[BrokerId]) -> usize {
         let joins = |replica: &&RemoteReplica| {
             !isr.contains(&replica.id) && self.is_in_maximal(isr, replica.id)
@@ -232,9 +240,12 @@ impl Followers {
         isr.len() + self.replicas.iter().filter(joins).count()
     }
 
-    /// Caps a proposed high watermark at the log end offset of each replica that is in the ISR or
-    /// is being added to it. Eligible replicas that were recently caught up count too, or they
-    /// could never reach the high watermark and join the ISR.
+    /// Lowers a proposed high watermark to the smallest log end offset among the followers that are
+    /// in the ISR or are being added to it.
+    ///
+    /// A follower outside the ISR also limits the high watermark if it is eligible to join and was
+    /// recently caught up. Without that rule, it could never reach the high watermark and join the
+    /// ISR.
     pub(crate) fn bound(
         &self,
         target: Offset,
@@ -280,7 +291,8 @@ impl Followers {
         self.replicas.iter().filter(behind).map(|replica| replica.id).collect()
     }
 
-    /// Records an uncommitted append that ends at `end`.
+    /// Records that the leader appended `bytes` bytes that end at offset `end` and are still above
+    /// the high watermark.
     pub(crate) fn note_appended(&mut self, end: Offset, bytes: usize) {
         let is_full = self.uncommitted.len() >= UNCOMMITTED_MAX;
         match self.uncommitted.back_mut().filter(|_| is_full) {
@@ -289,7 +301,8 @@ impl Followers {
         }
     }
 
-    /// Notifies waiting follower fetches and idle fetch sessions of appended bytes.
+    /// Tells the followers' waiting fetches and idle fetch sessions that the leader appended
+    /// `bytes` bytes. Adds the wakers to call to `woken`.
     pub(crate) fn wake(&mut self, bytes: usize, woken: &mut Vec<Waker>) {
         if !self.waiters.is_empty() {
             self.waiters.add(bytes, woken);

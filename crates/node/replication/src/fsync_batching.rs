@@ -30,28 +30,28 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-/// A group commit round that needs at least this many file syncs syncs the whole volume instead
-/// (`docs/adr/0002-group-commit.md`).
+/// The number of file syncs at which a round of disk syncs (group commit) syncs the whole file
+/// system volume in one call instead of each file (`docs/adr/0002-group-commit.md`).
 const VOLUME_SYNCS_MIN: usize = 16;
 
 /// The maximum number of concurrent file syncs in one group commit round. The file system lets
 /// concurrent syncs share journal commits.
 const SYNC_THREADS_MAX: usize = 16;
 
-/// The longest that a group commit is delayed if no request waits for it. `LAZY_BYTES` is the
-/// corresponding limit on appended bytes.
+/// The longest that the disk sync of appended records is delayed when no request waits for it. The
+/// sync also starts once `LAZY_BYTES` bytes have been appended.
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
 
 /// The initial estimate of the time that one file sync adds to a group commit round of many syncs.
 const SYNC_COST: Duration = Duration::from_micros(100);
 
-/// A sync of the whole volume that takes less than this never counts as slow, so the next group
-/// commit round may sync the volume again.
+/// The duration below which a sync of the whole file system volume never counts as slow. After a
+/// slow volume sync, the broker syncs individual files for a while instead.
 const VOLUME_COST_MIN: Duration = Duration::from_millis(4);
 
-/// The maximum number of group commit rounds that sync individual files, after slow syncs of the
-/// whole volume, before a volume sync is tried again.
+/// The upper limit of the backoff after slow syncs of the whole file system volume, in rounds of
+/// disk syncs (group commits). During the backoff, each round syncs individual files.
 const VOLUME_BACKOFF_MAX: u32 = 1024;
 
 /// A node's group committers, one per log directory. Each syncs the appends of its directory's
@@ -71,8 +71,8 @@ pub(crate) struct Committer {
     /// `None` where volumes cannot be synced as a whole.
     volume: Option<Arc<dyn Volume>>,
     queue: Mutex<Queue>,
-    /// Wakes a group commit round that has delayed its start for expected appends, once all of them
-    /// have arrived.
+    /// Wakes a round of disk syncs (group commit) that is waiting for more appends to arrive.
+    /// Signalled when as many appends as expected have arrived.
     bell: Arc<dyn Wakeup>,
     /// The measured costs of syncing files and whole volumes. Only the group commit round in flight
     /// uses them.
@@ -82,8 +82,9 @@ pub(crate) struct Committer {
     linger: Mutex<Linger>,
 }
 
-/// Measured sync costs. A volume sync also writes other processes' dirty data, so it can be slower
-/// than syncing each file.
+/// The measured durations of disk syncs, used to choose between syncing each file and syncing the
+/// whole file system volume. A volume sync also writes other processes' dirty data, so it can be
+/// the slower choice.
 #[derive(Debug)]
 struct SyncCosts {
     /// The moving average of the time that one file sync adds to a group commit round of many
@@ -106,8 +107,8 @@ struct Queue {
     phase: Phase,
     /// Whether a group commit round is delaying its start until the expected appends have arrived.
     is_gathering: bool,
-    /// Whether a timer thread is running that will start a group commit round if, when it wakes,
-    /// partitions are still queued without one (phase `Lazy`).
+    /// Whether a timer thread is running for a delayed disk sync. When the timer fires, the thread
+    /// starts a round of disk syncs if partitions are still queued and no round is running.
     has_sleeper: bool,
 }
 
@@ -121,7 +122,8 @@ enum Phase {
     Running,
 }
 
-/// The appends and bytes submitted to a group commit round.
+/// The number of appends, and their total bytes, that are queued for the next round of disk syncs
+/// (group commit).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CommitDemand {
     pub(crate) appends: usize,
@@ -188,8 +190,8 @@ impl GroupCommitters {
 }
 
 impl GroupCommitters {
-    /// The typical duration of a group commit round in each log directory, from the round's first
-    /// sync to its completion.
+    /// Returns, for each log directory, the typical duration of one round of disk syncs (group
+    /// commit), from the round's first sync to its completion.
     pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
         let by_dir = locked(&self.by_dir);
         let of = |(dir, committer): (&PathBuf, &Arc<Committer>)| {
@@ -263,8 +265,9 @@ impl Committer {
         // Otherwise the last sync thread to finish continues.
     }
 
-    /// Runs group commit rounds for as long as one is due. The committer then becomes idle, or
-    /// delays the next round if partitions are still queued.
+    /// Runs rounds of disk syncs (group commits) until no further round has to start immediately.
+    /// If partitions are still queued after that, schedules a delayed round for them. If none are
+    /// queued, the committer becomes idle.
     fn run_due_rounds(self: Arc<Self>) {
         loop {
             {
@@ -309,8 +312,8 @@ impl Committer {
         self.sync(jobs, demand.appends)
     }
 
-    /// Briefly delays a group commit round for new appends from the clients that the previous round
-    /// acknowledged.
+    /// Briefly delays a round of disk syncs (group commit), so that clients that were acknowledged
+    /// by the previous round can send their next appends in time to share this one.
     fn gather(&self) {
         if locked(&self.queue).is_complete() {
             return;
@@ -393,7 +396,8 @@ impl Committer {
         round.sync(0)
     }
 
-    /// Applies the flush results to the partitions, then wakes the waiting requests.
+    /// Ends a round of disk syncs (group commit): applies each partition's sync result, then wakes
+    /// the requests that waited for the syncs.
     fn complete(
         &self,
         outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
@@ -415,7 +419,8 @@ impl Committer {
 }
 
 impl Queue {
-    /// Whether the next group commit round has no reason to wait for further appends.
+    /// Whether the next round of disk syncs (group commit) can start without waiting for more
+    /// appends to arrive.
     fn is_complete(&self) -> bool {
         !self.demand.is_awaited || self.demand.appends >= self.expected
     }
@@ -444,8 +449,8 @@ impl SyncCosts {
         may
     }
 
-    /// Records the duration of a volume sync that replaced `syncs` file syncs, backing off if it
-    /// was slow.
+    /// Records how long one sync of the whole file system volume took, where `syncs` file syncs
+    /// would otherwise have been needed. If it was slow, the next rounds sync individual files.
     fn note_volume(&mut self, took: Duration, syncs: usize) {
         let each = self.of_sync.saturating_mul(u32::try_from(syncs).unwrap_or(u32::MAX));
         if took > each.saturating_mul(2).max(VOLUME_COST_MIN) {
@@ -464,8 +469,8 @@ impl SyncCosts {
 }
 
 impl Round {
-    /// Syncs the partitions in shard `index` of the group commit round. Returns `true` if this was
-    /// the last shard to finish, so that the round is complete.
+    /// Syncs one thread's share (number `index`) of the partitions in a round of disk syncs.
+    /// Returns `true` if this thread was the last to finish, so that the round is complete.
     fn sync(&self, index: usize) -> bool {
         if let Some(part) = self.parts.get(index) {
             let mut part = locked(part);

@@ -14,9 +14,9 @@ use keld_types::{PartitionIndex, TopicId};
 /// Whether an ISR change adds or removes replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IsrChangeKind {
-    /// The replica on this broker joins the ISR.
+    /// The ISR change adds the replica on the given broker.
     Expand(BrokerId),
-    /// The replicas on these brokers leave the ISR.
+    /// The ISR change removes the replicas on the given brokers.
     Shrink(Vec<BrokerId>),
 }
 

@@ -25,11 +25,12 @@ pub struct Deleted {
     /// The lowest log start offset of all live replicas. The DeleteRecords request completes when
     /// this reaches the requested offset.
     pub low_watermark: Offset,
-    /// The leader epoch of the deletion.
+    /// The leader epoch in which the leader handled the DeleteRecords request.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Completes with the low watermark when every live replica has deleted up to an offset.
+/// A future that completes when every live replica has deleted its records below the offset of a
+/// DeleteRecords request. Its output is the partition's low watermark.
 #[derive(Debug)]
 pub struct LowWatermarkWait {
     partition: Arc<Partition>,
@@ -80,10 +81,12 @@ impl Partition {
         Ok(read)
     }
 
-    /// Lets a follower's fetch session skip this idle partition: registers `alarm` to receive the
-    /// caller's token on the next append or role change. Returns `false` without registering unless
-    /// the follower is in sync and fully caught up, all records are committed, and the log end
-    /// offset and leader epoch still equal `seen`.
+    /// Lets a follower's fetch session skip this partition for as long as it is idle. On the next
+    /// append or role change, the partition sends the caller's token to `alarm`.
+    ///
+    /// Returns `true` only if the follower is in sync and fully caught up, all records are
+    /// committed, and the log end offset and leader epoch still equal `seen`. In any other case,
+    /// registers nothing and returns `false`.
     pub fn watch_idle(
         &self,
         alarm: &Arc<SessionNotifier>,
@@ -105,7 +108,8 @@ impl Partition {
         is_calm
     }
 
-    /// The leader's state of each follower. Empty unless this node is the leader.
+    /// Returns the leader's view of each follower's replication progress. Empty unless this node is
+    /// the leader.
     pub fn remote_replicas(&self) -> Vec<RemoteReplica> {
         self.peek(|state| state.followers.replicas().to_vec())
     }
@@ -274,7 +278,8 @@ impl Partition {
         }
     }
 
-    /// Deletes records below `offset` (`None`: all below the high watermark).
+    /// Handles DeleteRecords on the leader: deletes the records below `offset`, or all records
+    /// below the high watermark if `offset` is `None`.
     pub fn delete_records(&self, offset: Option<Offset>) -> Result<Deleted, PartitionError> {
         let mut state = self.state();
         let settings = Arc::clone(&state.settings);

@@ -46,7 +46,8 @@ struct State {
 }
 
 impl Lease {
-    /// Creates a lease that is valid from `now`. `session` is the broker session timeout.
+    /// Creates the lease that allows a broker to act as a partition leader, valid from `now`.
+    /// `session` is the broker's session timeout at the controller.
     pub fn new(session: Duration, now: Monotonic) -> Self {
         let state = State { session, ran_at: now, heard_at: now, lost_at: None };
         Self { state: Mutex::new(state), until: AtomicU64::new(nanos(state.until())) }
@@ -60,12 +61,13 @@ impl Lease {
         });
     }
 
-    /// Whether the lease is valid at `now`.
+    /// Whether the broker's lease to act as a partition leader is valid at the time `now`.
     pub fn holds(&self, now: Monotonic) -> bool {
         nanos(now) < self.until.load(Ordering::Acquire)
     }
 
-    /// Whether the lease has been marked as lost.
+    /// Whether the broker has detected that it lost its lease to act as a partition leader, because
+    /// its process was paused for too long.
     pub fn is_lost(&self) -> bool {
         self.state().lost_at.is_some()
     }
@@ -77,9 +79,11 @@ impl Lease {
         self.change(|state| state.ran(now))
     }
 
-    /// Records the controller's response to a heartbeat sent at `sent_at`. The response may have
-    /// been queued while the process was paused, so this first checks for a pause and returns its
-    /// length if it cost the leadership lease, as [`ran`](Self::ran) does.
+    /// Records that the controller answered a broker heartbeat that was sent at `sent_at`.
+    ///
+    /// The response may have been queued while the broker process was paused, so this first checks
+    /// for a pause, as [`ran`](Self::ran) does. Returns the length of the pause if it made the
+    /// broker lose its leadership lease.
     pub fn heard(&self, sent_at: Monotonic, now: Monotonic) -> Option<Duration> {
         self.change(|state| {
             let lost = state.ran(now);

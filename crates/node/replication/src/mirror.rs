@@ -36,18 +36,21 @@ use std::sync::{Arc, MutexGuard};
 /// The position from which the leader of a mirror partition fetches from the source cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MirrorPosition {
-    /// This node's leader epoch, which is higher than the epoch of any source batch.
+    /// The mirror partition's leader epoch on this node. It is higher than the leader epoch of any
+    /// batch copied from the source cluster.
     pub leader_epoch: LeaderEpoch,
-    /// The log end offset, from which to fetch.
+    /// The mirror partition's log end offset, which is the next offset to fetch from the source
+    /// cluster.
     pub fetch_offset: Offset,
-    /// The source's leader epoch of the last batch in the log.
+    /// The leader epoch that the source cluster gave to the last batch in the mirror partition's
+    /// log.
     pub last_fetched_epoch: Option<LeaderEpoch>,
     /// The log start offset.
     pub log_start: Offset,
 }
 
-/// A transaction in a former mirror partition that began before the last failover and is still
-/// open.
+/// A transaction that was still open when a mirror partition failed over and became writable, and
+/// that has not ended since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeftOpen {
     /// The ID of the producer that began the transaction.
@@ -61,7 +64,8 @@ pub struct LeftOpen {
 }
 
 impl Partition {
-    /// Prepares the log for mirroring: drops a trailing leader epoch that has no batch. Blocks.
+    /// Prepares the partition's log to mirror a partition of another cluster: removes the last
+    /// leader epoch if no batch was written in it. Blocks the thread.
     pub fn begin_mirroring(&self) -> Result<(), PartitionError> {
         let now_ms = self.env.clock.wall_ms();
         let mut state = self.state();
@@ -76,13 +80,15 @@ impl Partition {
         Ok(())
     }
 
-    /// The position to fetch from the source; `None` unless this node leads a mirror.
+    /// Returns the offset and epochs with which to fetch from the source cluster, or `None` unless
+    /// this node is the leader of a mirror partition.
     pub fn mirror_position(&self) -> Option<MirrorPosition> {
         self.peek(State::mirror_position)
     }
 
-    /// Appends records fetched from the source. Returns the new log end offset, or `None` if the
-    /// position changed since the fetch.
+    /// Appends records that were fetched from the source cluster to this mirror partition. Returns
+    /// the new log end offset, or `None` if the partition's fetch position has changed since the
+    /// fetch was sent.
     pub fn append_mirrored(
         self: &Arc<Self>,
         asked: &MirrorPosition,
@@ -129,9 +135,9 @@ impl Partition {
         Ok(Some(end))
     }
 
-    /// Truncates the log where it diverges from the source's, as
-    /// [`truncate_diverging`](Self::truncate_diverging) does. Returns `None` if the position changed
-    /// since the fetch. Blocks.
+    /// Truncates the mirror partition's log where it diverges from the source cluster's log, as
+    /// [`truncate_diverging`](Self::truncate_diverging) does for a follower. Returns `None` if the
+    /// partition's fetch position has changed since the fetch was sent. Blocks the thread.
     pub fn truncate_mirror(
         &self,
         asked: &MirrorPosition,
@@ -147,8 +153,9 @@ impl Partition {
         self.truncate_as_leader(state, target, false)
     }
 
-    /// Empties the log and restarts it at `source_start`, the source's log start offset, which is past
-    /// this log's end. Returns `None` if the position changed since the fetch. Blocks.
+    /// Empties the mirror partition's log and restarts it at `source_start`, the log start offset
+    /// in the source cluster. Used when that offset is past the mirror's log end. Returns `None` if
+    /// the partition's fetch position has changed since the fetch was sent. Blocks the thread.
     pub fn restart_mirror(
         &self,
         asked: &MirrorPosition,
@@ -181,8 +188,9 @@ impl Partition {
         cut.map(Some)
     }
 
-    /// Open transactions that began in a leader epoch below `epoch_min`. Empty unless this node leads
-    /// the partition and it is not a mirror.
+    /// Returns the partition's open transactions that began in a leader epoch below `epoch_min`.
+    /// The list is empty if this node is not the leader, or if the partition is still a mirror of
+    /// another cluster.
     pub fn left_open(&self, epoch_min: LeaderEpoch) -> Vec<LeftOpen> {
         self.peek(|state| {
             let is_own = state.settings.mirror.is_none() && matches!(state.role, Role::Leader(_));
@@ -225,12 +233,13 @@ impl Partition {
         })
     }
 
-    /// Acknowledges a transaction marker without writing it, if this partition is a mirror in which
-    /// the transaction is not open. Returns `None` if the marker has to be appended.
+    /// Acknowledges a transaction marker without writing it, if this partition mirrors another
+    /// cluster and the transaction is not open in it. Returns `None` if the caller has to append
+    /// the marker.
     ///
-    /// The coordinator forgets the transaction after the acknowledgement, so the acknowledgement
-    /// waits until the marker or truncation that closed the transaction here would survive a leader
-    /// change.
+    /// The coordinator forgets the transaction once the marker is acknowledged. The acknowledgement
+    /// therefore waits until the earlier marker or truncation that closed the transaction would
+    /// survive a leader change.
     pub(crate) fn skip_marker_in_mirror(
         &self,
         marker: &TransactionMarker,
@@ -296,8 +305,9 @@ impl State {
         }
     }
 
-    /// Fails for a local append to a mirror partition. Only transaction markers are allowed, and
-    /// only until the mirror begins to fetch from its source.
+    /// Rejects an append by a local client or coordinator if the partition mirrors another cluster.
+    /// Transaction markers are the exception: they are allowed until the mirror begins to fetch
+    /// from the source cluster.
     #[inline]
     pub(crate) fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
         let Some(mirror) = &self.settings.mirror else { return Ok(()) };

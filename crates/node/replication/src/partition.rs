@@ -18,8 +18,9 @@ use keld_types::{
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// When a replica counts as having a record. This determines the high watermark, and so `acks=all`
-/// and consumer visibility.
+/// Selects whether a replica must sync a record to disk, or only append it, before the record
+/// counts as replicated there. This determines the high watermark, and so when `acks=all` writes
+/// are acknowledged and consumers see them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AckPolicy {
     /// A replica counts as having a record once the record is on stable storage.
@@ -44,11 +45,12 @@ pub struct Settings {
     pub throttled_leading: ThrottledPartitions,
     /// The partitions subject to the follower replication throttle.
     pub throttled_following: ThrottledPartitions,
-    /// Set if the topic mirrors a topic in another cluster.
+    /// The cluster link through which the topic mirrors a topic in another cluster. `None` for an
+    /// ordinary topic.
     pub mirror: Option<Mirror>,
 }
 
-/// The source of a mirror topic.
+/// The settings of a topic that mirrors a topic in another cluster through a cluster link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mirror {
     /// The name of the cluster link.
@@ -65,7 +67,8 @@ pub struct Mirror {
 pub struct Partition {
     pub(crate) env: Env,
     committers: Arc<GroupCommitters>,
-    /// A self-reference for submitting the partition to group commit.
+    /// A weak reference to this partition, with which it adds itself to the queue for disk syncs
+    /// (group commit).
     this: Weak<Partition>,
     topic_partition: TopicPartition,
     topic_id: TopicId,
@@ -74,7 +77,8 @@ pub struct Partition {
     state: Mutex<State>,
 }
 
-/// The effect of applying a partition registration to the local replica.
+/// The local replica's role after it has applied the partition's latest metadata (leader, epochs
+/// and ISR) from the controller.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Applied {
     /// The partition's metadata update had an older partition epoch than the replica's and was
@@ -95,20 +99,22 @@ pub enum Applied {
 }
 
 impl Settings {
-    /// The configuration passed to the log, with `flush.messages` disabled.
+    /// Returns the topic's log configuration with `flush.messages` disabled, because the partition
+    /// enforces that setting itself.
     fn log_config(&self) -> LogConfig {
         LogConfig { flush_messages: i64::MAX, ..self.log.clone() }
     }
 
-    /// Whether an append must be durable before it is acknowledged and readable.
+    /// Whether `unflushed` records reach the topic's `flush.messages` limit. If so, an append must
+    /// be synced to disk before it is acknowledged and readable.
     pub(crate) fn flushes_each_append(&self, unflushed: i64) -> bool {
         unflushed >= self.log.flush_messages
     }
 }
 
 impl Partition {
-    /// Creates a replica that has no leader until a registration is applied. `log` is `None` if the
-    /// log directory is offline.
+    /// Creates the local replica of a partition. It has no leader until the partition's metadata
+    /// from the controller is applied. `log` is `None` if the log directory is offline.
     pub fn new(
         committers: &Arc<GroupCommitters>,
         topic_partition: TopicPartition,
@@ -217,7 +223,8 @@ impl Partition {
         state.dirty.set(|| self.id());
     }
 
-    /// Enables the tail cache for caught-up consumers, within the node-wide budget of `tails`.
+    /// Lets the partition cache its most recent batches in memory for consumers that read at the
+    /// log end. `tails` holds the node-wide memory budget of these caches.
     pub fn enable_tail_cache(&self, tails: &Arc<TailCaches>) {
         self.state().tail.allow(tails);
     }
@@ -235,8 +242,8 @@ impl Partition {
         })
     }
 
-    /// Applies a partition registration, which may change the role or the ISR. Ignores a
-    /// registration with an older partition epoch.
+    /// Applies the partition's metadata from the controller, which may change this replica's role
+    /// or the ISR. Ignores metadata with an older partition epoch.
     pub fn apply(&self, registration: &PartitionRegistration) -> Applied {
         let mut state = self.state();
         if registration.partition_epoch < state.role.partition_epoch() {
@@ -305,8 +312,8 @@ impl Partition {
         self.state().brokers = Some(brokers);
     }
 
-    /// Records a new leader epoch that no append has recorded yet in the log's leader epoch cache.
-    /// May block.
+    /// Writes the current leader epoch to the log's leader epoch cache, if the epoch is new and no
+    /// append has written it yet. May block the thread.
     pub fn write_epoch(&self) -> Result<(), PartitionError> {
         let mut state = self.state();
         let Some((epoch, start)) = state.pending_epoch else { return Ok(()) };
@@ -362,7 +369,7 @@ impl Partition {
         self.peek(|state| state.log.as_ref().map(|log| log.log_dir().to_owned()))
     }
 
-    /// Whether the log is usable.
+    /// Whether the replica's log is available for reads and writes.
     pub fn is_online(&self) -> bool {
         self.peek(|state| state.log.as_ref().is_some_and(|log| !log.is_failed()))
     }
@@ -391,7 +398,8 @@ impl Partition {
         log
     }
 
-    /// Detaches the log, after a directory failure or at shutdown.
+    /// Removes the log from the partition and returns it. Used after a log directory has failed,
+    /// and at shutdown.
     pub fn take_log(&self) -> Option<PartitionLog> {
         let mut state = self.state();
         let log = state.log.take();

@@ -11,7 +11,8 @@ use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds};
 use keld_types::{InjectedBug, IsolationLevel, LeaderEpoch, Offset};
 use std::sync::Arc;
 
-/// The kind of caller, which determines the upper bound of a read.
+/// Whether a consumer or a replica reads a partition. This determines the offset up to which it may
+/// read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadFrom {
     /// A consumer, which reads up to the high watermark or, with `read_committed`, the last stable
@@ -21,7 +22,7 @@ pub enum ReadFrom {
     Replica,
 }
 
-/// A read of one partition.
+/// The parameters for reading records from one partition, as in a Fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
     /// The fetch offset.
@@ -56,7 +57,8 @@ pub struct Offsets {
 pub struct Read {
     /// The partition's offsets, from before the read.
     pub offsets: Offsets,
-    /// The read's upper bound and leader epoch, to be passed to [`Partition::watch`].
+    /// The offset up to which the read was allowed, and the leader epoch at that time. Pass this to
+    /// [`Partition::watch`] to wait for newer records.
     pub seen: Seen,
     /// The records. `None` if the client has diverged or is redirected to another replica.
     pub data: Option<FetchData>,
@@ -66,16 +68,16 @@ pub struct Read {
     pub throttled: Throttled,
 }
 
-/// The replicas that may serve a read.
+/// Selects which of a partition's replicas may serve a read: only the leader, or any replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ServedBy {
-    /// Only the leader.
+    /// Only the partition's leader may serve the read.
     Leader,
-    /// Any replica, up to its own high watermark (KIP-392).
+    /// Any replica may serve the read, up to its own high watermark (KIP-392).
     AnyReplica,
 }
 
-/// Whether a lookup may block on the disk.
+/// Whether a read of a partition's log may block the thread on disk I/O.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Waiting {
     /// The read may block on the disk if the data is not in the page cache.
@@ -88,13 +90,14 @@ pub enum Waiting {
 /// The target of a ListOffsets query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetQuery {
-    /// The log start offset.
+    /// Asks ListOffsets for the log start offset.
     Earliest,
-    /// The offset after the last record that the caller may read.
+    /// Asks ListOffsets for the offset after the last record that the caller may read.
     Latest,
-    /// The record with the largest timestamp.
+    /// Asks ListOffsets for the offset of the record with the largest timestamp.
     MaxTimestamp,
-    /// The first record at or after a time.
+    /// Asks ListOffsets for the offset of the first record whose timestamp is at or after the given
+    /// one.
     Timestamp(i64),
 }
 
@@ -103,7 +106,7 @@ pub enum OffsetQuery {
 pub struct ListOffsetsResult {
     /// The record's timestamp.
     pub timestamp: i64,
-    /// The offset.
+    /// The offset that the ListOffsets query found, or −1 if there is none.
     pub offset: Offset,
     /// The leader epoch of the offset.
     pub leader_epoch: LeaderEpoch,
@@ -186,9 +189,11 @@ impl Partition {
         self.read_in(&mut self.state(), request, ServedBy::Leader, waiting)
     }
 
-    /// Serves a consumer from any replica, up to that replica's high watermark. An offset between
-    /// it and the log end offset returns no records. A higher one is out of range, which sends the
-    /// consumer back to the leader.
+    /// Reads records for a consumer from this replica, leader or not, up to the replica's own high
+    /// watermark.
+    ///
+    /// A fetch offset between the high watermark and the log end offset returns no records. A fetch
+    /// offset past the log end is out of range, which sends the consumer back to the leader.
     pub fn read_anywhere(
         &self,
         request: &ReadRequest,
@@ -246,7 +251,8 @@ impl Partition {
         self.watch_as(ServedBy::Leader, waiter, token, from, seen)
     }
 
-    /// Like [`watch`](Self::watch), for the replicas given by `served_by`.
+    /// Registers a delayed fetch to be notified of new data, like [`watch`](Self::watch).
+    /// `served_by` says whether this replica must be the leader.
     pub fn watch_as(
         &self,
         served_by: ServedBy,
@@ -279,7 +285,8 @@ impl Partition {
         true
     }
 
-    /// The current offsets, or `None` while the log directory is offline.
+    /// Returns the partition's log start offset, last stable offset, high watermark and log end
+    /// offset, or `None` while the log directory is offline.
     pub fn offsets(&self) -> Option<Offsets> {
         self.peek(|state| state.log.as_ref().map(offsets_of))
     }
@@ -295,7 +302,8 @@ impl Partition {
         self.query_offset_as(ServedBy::Leader, query, from, current_leader_epoch, waiting)
     }
 
-    /// Like [`query_offset`](Self::query_offset), for the replicas given by `served_by`.
+    /// Answers a ListOffsets query, like [`query_offset`](Self::query_offset). `served_by` says
+    /// whether this replica must be the leader.
     pub fn query_offset_as(
         &self,
         served_by: ServedBy,
@@ -403,8 +411,9 @@ impl Partition {
     }
 }
 
-/// Finds the end offset of `epoch`, including the `pending` epoch that is not in the log's cache
-/// yet.
+/// Finds the offset at which leader epoch `epoch` ends in `log`. `pending` is a new leader epoch
+/// with its start offset that the log's epoch cache does not have yet. It is treated as the latest
+/// epoch.
 fn end_of_epoch(
     log: &PartitionLog,
     pending: Option<(LeaderEpoch, Offset)>,

@@ -19,10 +19,12 @@ pub struct PreferredReplica {
 }
 
 impl Partition {
-    /// Selects the replica that a consumer should read from, among the ISR members near the
-    /// consumer that have the fetch offset. The highest log end offset wins, then the most recently
-    /// caught up. Returns `None` if this node is not the leader or is itself near the consumer, or
-    /// if no replica qualifies.
+    /// Selects the follower that a consumer should read from (KIP-392). The candidates are the ISR
+    /// members that are near the consumer and have the fetch offset. The candidate with the highest
+    /// log end offset wins, and on a tie the one that caught up most recently.
+    ///
+    /// Returns `None` if there is no candidate, if this node is not the leader, or if the leader is
+    /// itself near the consumer.
     ///
     /// Out-of-sync replicas are never selected, because a consumer that fell behind on one would be
     /// redirected to it forever.

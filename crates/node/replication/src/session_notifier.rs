@@ -6,8 +6,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
-/// Tells a follower's fetch session which of its idle partitions have changed, reporting each
-/// partition once. As a future, it is ready while any change is unreported.
+/// Tells a follower's fetch session which of its idle partitions have changed. Each changed
+/// partition is reported once. The session can await this value, which is ready as long as there is
+/// a change that the session has not collected.
 #[derive(Debug, Default)]
 pub struct SessionNotifier(Mutex<PendingChanges>);
 
@@ -53,7 +54,8 @@ impl SessionWatchers {
         self.0.push((Arc::downgrade(alarm), token));
     }
 
-    /// Notifies and unregisters every session, passing its waker to `wake`.
+    /// Tells every registered fetch session that the partition has changed, and unregisters the
+    /// sessions. Calls `wake` with each session's waker.
     pub(crate) fn notify(&mut self, mut wake: impl FnMut(Waker)) {
         for (alarm, token) in self.0.drain(..) {
             let Some(alarm) = alarm.upgrade() else { continue };

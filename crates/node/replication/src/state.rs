@@ -81,9 +81,9 @@ pub(crate) struct State {
     pub(crate) log: Option<PartitionLog>,
     pub(crate) is_deleted: bool,
     pub(crate) settings: Arc<Settings>,
-    /// A new leader epoch and its start offset that the log does not know yet. The first append or
-    /// a background task passes them to the log. Losing an epoch without records in a crash is
-    /// harmless, because the next epoch starts at the same offset.
+    /// A new leader epoch and its start offset that are not yet in the log's leader epoch cache.
+    /// The first append or a background task writes them there. Losing an epoch without records in
+    /// a crash is harmless, because the next epoch starts at the same offset.
     pub(crate) pending_epoch: Option<(LeaderEpoch, Offset)>,
     /// The offset that the high watermark must not pass until a flush required by `flush.messages`
     /// completes.
@@ -92,8 +92,8 @@ pub(crate) struct State {
     pub(crate) committer: Option<Arc<Committer>>,
     /// Whether the partition is queued for the next group commit round.
     pub(crate) is_submitted: bool,
-    /// The bytes appended since the partition last entered a group commit round. `bytes_in_round`
-    /// counts the bytes that become readable when the current round completes.
+    /// The bytes appended to the log since the partition's last disk sync was started.
+    /// `bytes_in_round` counts the bytes that become readable when that sync completes.
     pub(crate) bytes_appended: usize,
     pub(crate) bytes_in_round: usize,
     pub(crate) waiters: Waiters,
@@ -105,12 +105,14 @@ pub(crate) struct State {
     pub(crate) durables: Vec<(Offset, Arc<CommitSlot>)>,
     /// Requests waiting for the low watermark to reach an offset.
     pub(crate) deletions: Vec<(Offset, Arc<CommitSlot>)>,
-    /// The other replicas, while this node leads.
+    /// The leader's view of the partition's followers. Empty unless this node is the leader.
     pub(crate) followers: Followers,
-    /// Access to broker metadata and the controller. `None` without replication.
+    /// The partition's access to broker metadata and to the controller. `None` if replication is
+    /// not enabled for the partition.
     pub(crate) brokers: Option<Arc<dyn ReplicationContext>>,
-    /// The checks with the transaction coordinator that allow producers to start transactions in
-    /// this partition.
+    /// The partition's transaction verifications. Before a producer's first write of a transaction,
+    /// the leader asks the transaction coordinator whether the partition belongs to that
+    /// transaction.
     pub(crate) verifications: Verifications,
     /// Whether the partition is on the node's list of partitions that need background maintenance.
     pub(crate) dirty: DirtyFlag,
@@ -118,7 +120,8 @@ pub(crate) struct State {
     pub(crate) offline_reason: Option<String>,
 }
 
-/// The waker of a request that waits for an offset. Empty once it has been woken.
+/// Holds the waker of a request that waits for the partition to reach an offset, for example with
+/// its high watermark. The waker is removed when the request is woken.
 #[derive(Debug, Default)]
 pub(crate) struct CommitSlot {
     waker: Mutex<Option<Waker>>,
@@ -163,7 +166,8 @@ impl CommitSlot {
 }
 
 impl State {
-    /// Returns the log and leadership if this node is the leader and the caller's epoch matches.
+    /// Returns the partition's log, and the leader's epochs and ISR. Fails if this node is not the
+    /// leader or the caller's leader epoch is not the current one.
     pub(crate) fn leader(
         &mut self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -186,7 +190,8 @@ impl State {
         }
     }
 
-    /// Returns the log and leader epoch in any role, if the caller's epoch matches.
+    /// Returns the partition's log and leader epoch, whether this node is the leader or a follower.
+    /// Fails if the caller's leader epoch is not the current one.
     pub(crate) fn replica(
         &mut self,
         current_leader_epoch: Option<LeaderEpoch>,
@@ -207,8 +212,8 @@ impl State {
         }
     }
 
-    /// Whether this leader was paused for so long that another broker may have taken over. That
-    /// cannot happen without other replicas.
+    /// Whether this leader's process was paused for so long that another broker may have become the
+    /// leader. Always `false` for a partition with no other replicas.
     fn has_lost_lease(&self) -> bool {
         matches!(self.role, Role::Leader(_))
             && !self.followers.is_empty()
@@ -290,14 +295,16 @@ impl State {
         take_reached(&mut self.commits, log.high_watermark(), woken);
     }
 
-    /// Whether committing offset `required` still depends on a local sync.
+    /// Whether the leader must still sync its own log to disk before the high watermark can reach
+    /// the offset `required`.
     pub(crate) fn awaits_disk(&self, required: Offset) -> bool {
         let counts_durable =
             self.settings.ack_policy == AckPolicy::Durable || self.held_at.is_some();
         counts_durable && self.log.as_ref().is_some_and(|log| log.durable_offset() < required)
     }
 
-    /// Records the sync time for the requests that are now durable but still wait for followers.
+    /// Notes the current time in each waiting append that is now synced to the leader's disk (up to
+    /// offset `durable`) but still waits for followers.
     pub(crate) fn note_synced(&self, durable: Offset, clock: &dyn Clock) {
         let mut now = None;
         for (required, slot) in &self.commits {
@@ -313,9 +320,9 @@ impl State {
         take_reached(&mut self.durables, log.durable_offset(), woken);
     }
 
-    /// Returns the number of bytes that the last advance of the high watermark made readable.
-    /// `bytes` is the number appended since the previous advance, which is the result if there are
-    /// no followers.
+    /// Returns the number of bytes that consumers can newly read after the last advance of the high
+    /// watermark. Without followers this is simply `bytes`, the number of bytes appended since the
+    /// previous advance.
     pub(crate) fn readable(&mut self, bytes: usize) -> usize {
         match &self.log {
             Some(log) if !self.followers.is_empty() => {
@@ -325,7 +332,8 @@ impl State {
         }
     }
 
-    /// Advances the high watermark after follower progress and collects the wakers to notify.
+    /// Advances the high watermark after a follower has fetched further. Adds the wakers of the
+    /// requests that can now proceed to `woken`.
     pub(crate) fn advance_for_followers(&mut self, woken: &mut Vec<Waker>) {
         if self.advance_high_watermark() {
             let bytes = self.readable(self.bytes_appended);

@@ -22,16 +22,18 @@ pub struct PartitionStats {
     pub last_stable: Offset,
     /// Size of the log in bytes.
     pub bytes: u64,
-    /// The disk and replicas that pending appends wait for, or `None` if none is waiting.
+    /// Whether the partition's uncommitted appends wait for the leader's disk, and which followers
+    /// they wait for. `None` if no append is waiting.
     pub awaited: Option<Awaited>,
     /// The out-of-sync replicas, each with the milliseconds since it was last caught up, if known.
     pub out_of_sync: Vec<(BrokerId, Option<i64>)>,
 }
 
-/// The disk sync and followers that keep pending appends from being committed.
+/// The reasons why a partition's pending appends are not committed yet: the leader's own disk sync,
+/// followers that have not fetched them, or both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Awaited {
-    /// Whether the appends wait for the local disk.
+    /// Whether the uncommitted appends still have to be synced to the leader's disk.
     pub is_disk: bool,
     /// The in-sync replicas that have not fetched the appends yet.
     pub replicas: Vec<BrokerId>,

@@ -28,15 +28,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 /// The maximum distance from the log end, in bytes, at which a partition's cache of recent batches
 /// serves reads.
 const SPAN_BYTES: u64 = 4 << 20;
-/// Maximum number of batches per partition cache.
+/// The maximum number of record batches in one partition's cache of recent batches.
 const BATCHES_MAX: usize = 4096;
 /// Maximum record bytes cached per partition.
 const CACHED_BYTES_MAX: usize = 64 << 10;
-/// Fetch responses of at least this many bytes are sent as file ranges instead of being copied from
-/// the tail cache. The bytes of batches this large are not cached.
+/// The size in bytes from which a fetch response is sent directly from the segment file instead of
+/// being copied from the in-memory cache of recent batches. The contents of a single batch of this
+/// size or more are not cached.
 const RANGE_BYTES_MIN: usize = 32 << 10;
-/// The bytes that the tail cache's memory budget charges for one batch's entry, excluding its
-/// record data.
+/// The bytes of bookkeeping for each record batch in a partition's cache of recent batches. They
+/// count against the cache's memory budget in addition to the record data.
 const BATCH_COST: usize = size_of::<Batch>();
 
 /// The node-wide memory budget and LRU state of the tail caches, which hold each partition's most
@@ -45,14 +46,15 @@ const BATCH_COST: usize = size_of::<Batch>();
 pub struct TailCaches {
     bytes_max: usize,
     bytes: AtomicUsize,
-    /// Bytes of unsent responses that were copied from tail caches.
+    /// The total size in bytes of the fetch responses that were copied from the partitions' caches
+    /// of recent batches and have not been sent yet.
     copied: AtomicUsize,
     clock: AtomicU64,
     slots: Mutex<Vec<Weak<Slot>>>,
 }
 
-/// A fetch response that was copied from a tail cache. Its bytes count against the node's limit on
-/// such copies until it is dropped.
+/// A fetch response whose records were copied from a partition's cache of recent batches. Until it
+/// is dropped, its bytes count against the node's memory limit for such responses.
 struct CopiedResponse {
     tails: Arc<TailCaches>,
     bytes: Vec<u8>,
@@ -71,8 +73,8 @@ impl Drop for CopiedResponse {
     }
 }
 
-/// One partition's tail cache, shared between the partition and the node-wide LRU eviction. To
-/// avoid a deadlock, lock the partition's state first.
+/// One partition's cache of recent batches (tail cache), shared between the partition and the
+/// node-wide LRU eviction. To avoid a deadlock, lock the partition's state before this cache.
 #[derive(Debug)]
 struct Slot {
     tails: Arc<TailCaches>,
@@ -80,8 +82,8 @@ struct Slot {
     kept: Mutex<CachedBatches>,
 }
 
-/// A partition's handle to its tail cache, which is allocated only while a consumer reads at the
-/// end.
+/// A partition's in-memory cache of its most recent record batches. It is allocated only while a
+/// consumer reads at the end of the log.
 #[derive(Debug, Default)]
 pub(crate) struct TailCache {
     tails: Option<Arc<TailCaches>>,
@@ -91,27 +93,31 @@ pub(crate) struct TailCache {
 /// The cached batches of a partition.
 #[derive(Debug, Default)]
 struct CachedBatches {
-    /// The position of the log's end after the last cached batch. The cache is ignored once the
-    /// log's end differs. `None` if the cache is empty.
+    /// Where the log ended after the last cached batch was appended, or `None` if the cache is
+    /// empty. Reads bypass the cache once the log ends anywhere else.
     end: Option<EndMark>,
     file: Option<Arc<dyn File>>,
-    /// The cached batches, which are contiguous and end at the recorded end of the log.
+    /// The most recent record batches of the log, in offset order and without gaps. The last one is
+    /// the batch that ended the log when the cache was last updated.
     batches: VecDeque<Batch>,
-    /// A copy of the last bytes of the segment file, up to the recorded end of the log.
+    /// An in-memory copy of the last bytes of the segment file, up to where the log ended when the
+    /// cache was last updated.
     bytes: VecDeque<u8>,
     /// The bytes appended to the partition since its tail cache was last read.
     unread: u64,
-    /// This cache's contribution to [`TailCaches::bytes`].
+    /// The number of bytes that this partition's cache has added to the node-wide total,
+    /// [`TailCaches::bytes`].
     counted: usize,
 }
 
-/// The result of a read from the tail cache.
+/// The result of a fetch that was served from a partition's in-memory cache of recent batches.
 #[derive(Debug)]
 pub(crate) struct TailRead {
     /// The fetched data as a read from the log would return it, but without the list of aborted
     /// transactions.
     pub(crate) data: FetchData,
-    /// The segment's base offset and the end position of the data, or `None` if there is no data.
+    /// Where the fetched data ends on disk: the base offset of its segment and the byte position in
+    /// that segment. `None` if no data was read.
     pub(crate) end: Option<(Offset, u64)>,
 }
 
@@ -124,7 +130,8 @@ struct Batch {
 }
 
 impl TailCaches {
-    /// Creates a budget of `bytes_max` bytes. Zero disables tail caching.
+    /// Creates the node-wide memory budget of `bytes_max` bytes for the partitions' caches of
+    /// recent batches. Zero disables these caches.
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
             bytes_max,
@@ -135,12 +142,13 @@ impl TailCaches {
         })
     }
 
-    /// Bytes held by all tail caches.
+    /// Returns the memory that all partitions' caches of recent batches use, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes held by unsent responses that were copied from tail caches.
+    /// Returns the total size in bytes of the fetch responses that were copied from the caches of
+    /// recent batches and have not been sent yet.
     pub fn copied_bytes(&self) -> usize {
         self.copied.load(Ordering::Relaxed)
     }
@@ -171,7 +179,8 @@ impl TailCaches {
         slot
     }
 
-    /// Evicts the least recently read caches until a quarter of the budget is free.
+    /// Drops the partitions' caches of recent batches, least recently read first, until a quarter
+    /// of the node's memory budget for them is free.
     fn evict(&self) {
         let mut slots = self.slots();
         slots.retain(|slot| slot.strong_count() > 0);
@@ -233,7 +242,8 @@ impl TailCache {
         }
     }
 
-    /// Adds batches that were just appended to the log.
+    /// Adds `batches`, which were just appended to `log`, to the partition's cache of recent
+    /// batches.
     pub(crate) fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) {
         let Some(slot) = &self.slot else { return };
         let mut kept = slot.kept();
@@ -249,8 +259,9 @@ impl TailCache {
         }
     }
 
-    /// Returns what [`PartitionLog::read`] would, or `None` on a cache miss. `offset_max` is the
-    /// result of [`PartitionLog::check_read`].
+    /// Serves a read from the partition's cache of recent batches, with the same result as
+    /// [`PartitionLog::read`]. Returns `None` on a cache miss. Get `offset_max` from
+    /// [`PartitionLog::check_read`].
     pub(crate) fn read(
         &self,
         log: &PartitionLog,

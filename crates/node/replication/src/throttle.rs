@@ -11,8 +11,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// While a replication quota is not exceeded, a transfer may always use at least the
-/// bytes-per-second limit divided by this number.
+/// Sets the smallest transfer under a replication quota. As long as the quota is not exceeded, a
+/// transfer may use at least the bytes-per-second limit divided by this number.
 const QUANTUM_DIVISOR: u64 = 10;
 
 /// The sampling window of a replication quota.
@@ -87,7 +87,8 @@ impl ThrottledPartitions {
 }
 
 impl Allowance {
-    /// Returns how many bytes the throttle still allows after `bytes` have been sent.
+    /// Returns the replication throttle's remaining allowance after `bytes` more bytes have been
+    /// sent.
     pub fn less(self, bytes: u64) -> Self {
         match self {
             Self::Bytes(left) if left > bytes => Self::Bytes(left - bytes),
@@ -97,7 +98,8 @@ impl Allowance {
         }
     }
 
-    /// The maximum number of bytes to send.
+    /// Returns the number of bytes that the replication throttle allows to be sent now: 0 if the
+    /// quota is exhausted, and `usize::MAX` if there is no limit.
     pub fn bytes_max(self) -> usize {
         match self {
             Self::Unlimited => usize::MAX,
@@ -116,17 +118,18 @@ impl Allowance {
 }
 
 impl RateWindow {
-    /// Creates a window with no samples.
+    /// Creates a byte rate measurement with the given sampling window. No bytes are recorded yet.
     pub fn new(window: ThrottleWindow) -> Self {
         Self { window, samples: VecDeque::new() }
     }
 
-    /// Discards all samples.
+    /// Restarts the byte rate measurement by discarding all recorded samples.
     pub fn restart(&mut self) {
         self.samples.clear();
     }
 
-    /// How long a sample is kept after its last update.
+    /// Returns how long a sample counts towards the measured byte rate after its last update, which
+    /// is the length of the whole sampling window.
     fn memory(&self) -> Duration {
         self.window.sample.saturating_mul(self.window.samples)
     }
@@ -151,7 +154,8 @@ impl RateWindow {
         }
     }
 
-    /// The total bytes in the window and the time span they cover.
+    /// Returns the total bytes recorded in the sliding window, and the length of time over which
+    /// they were recorded.
     fn measure(&mut self, now: Monotonic) -> (u64, Duration) {
         self.forget(now);
         let began = self.samples.front().map_or(now, |oldest| oldest.began);
@@ -181,8 +185,8 @@ impl RateWindow {
         }
     }
 
-    /// The time until the rate falls to the limit. Capped at one sample length, because the oldest
-    /// sample may expire by then.
+    /// Returns how long replication must wait until its measured byte rate falls to `limit`. The
+    /// wait is at most one sampling interval, because the oldest sample may expire by then.
     fn pause(&self, limit: u64, bytes: u64, time: Duration) -> Duration {
         let needed = u128::from(bytes).saturating_mul(1_000_000).checked_div(u128::from(limit));
         let needed = needed.and_then(|micros| u64::try_from(micros).ok()).unwrap_or(u64::MAX);

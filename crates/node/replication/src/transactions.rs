@@ -28,7 +28,8 @@ pub struct TransactionMarker {
     pub committed: bool,
     /// The transaction coordinator's epoch.
     pub coordinator_epoch: i32,
-    /// Whether the marker's epoch is bumped above that of the records (`transaction.version` 2).
+    /// Whether the transaction marker has a higher producer epoch than the transaction's records,
+    /// as it does with `transaction.version` 2.
     pub has_own_epoch: bool,
 }
 
@@ -64,8 +65,8 @@ impl Partition {
         Ok(Some(state.verifications.begin(epoch, first)))
     }
 
-    /// Appends a transactional batch to the open transaction, or starts one that was verified under
-    /// `guard`.
+    /// Appends a transactional batch as the leader. If the batch starts a transaction in this
+    /// partition, `guard` must come from the verification of that transaction with the coordinator.
     pub fn append_in_transaction(
         self: &Arc<Self>,
         append: &Append<'_>,
@@ -159,10 +160,13 @@ impl State {
         Ok(())
     }
 
-    /// Rejects a stale transaction marker. The log already rejects markers of older producer
-    /// epochs. If each transaction has its own producer epoch, a marker with the open transaction's
-    /// epoch belongs to the previous transaction (KAFKA-19446). If no transaction is open, such a
-    /// marker is a harmless retry (KAFKA-19999).
+    /// Rejects a transaction marker that belongs to the producer's previous transaction. The log
+    /// already rejects markers of older producer epochs, so this handles markers of the current
+    /// epoch.
+    ///
+    /// When each transaction bumps the producer epoch, a valid marker has a higher epoch than the
+    /// open transaction. A marker with the same epoch is therefore stale (KAFKA-19446). If no
+    /// transaction is open, such a marker is a harmless retry (KAFKA-19999).
     fn check_marker(
         &mut self,
         marker: &TransactionMarker,

@@ -8,14 +8,16 @@ use std::collections::BTreeMap;
 /// transaction marker, so real counts are far lower.
 const VERIFICATIONS_MAX: usize = 10_000;
 
-/// A token that ties a coordinator's verification to the transaction that is about to start.
+/// A token that the leader issues before it asks the coordinator to verify a producer's
+/// transaction. The append presents the token, which shows that the verification was for the
+/// transaction that the append starts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct VerificationGuard(u64);
 
 /// The producer and sequence of a batch that would start a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FirstBatch {
-    /// The producer.
+    /// The ID of the producer that sent the batch.
     pub producer_id: ProducerId,
     /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
@@ -25,8 +27,9 @@ pub struct FirstBatch {
     pub has_own_epoch: bool,
 }
 
-/// A partition's checks with the coordinator that it belongs to a producer's transaction. Holds the
-/// checks that are in flight or whose transaction is open.
+/// A partition's transaction verifications, in which the leader asks the coordinator whether the
+/// partition belongs to a producer's transaction. A verification is kept while it is in flight and
+/// while its transaction is open.
 #[derive(Debug, Default)]
 pub(crate) struct Verifications {
     epoch: Option<LeaderEpoch>,

@@ -37,7 +37,9 @@ impl AcknowledgeType {
         })
     }
 
-    /// The record's next state, or `None` if it stays acquired.
+    /// Returns the delivery state that this acknowledgement type gives to a record that has been
+    /// delivered `deliveries` times. Returns `None` for a lock renewal, which leaves the record
+    /// acquired.
     fn outcome(self, deliveries: i16, rules: &DeliverySettings) -> Option<Outcome> {
         Some(match self {
             Self::Gap => Outcome::Archived,
@@ -62,7 +64,8 @@ pub struct Acknowledged<'a> {
 }
 
 impl Acknowledged<'_> {
-    /// Splits the range into runs of the same acknowledgement type.
+    /// Splits the acknowledged offset range into consecutive ranges that each have a single
+    /// acknowledgement type.
     fn parts(&self) -> impl Iterator<Item = (Range<Offset>, AcknowledgeType)> {
         let one_for_all = self.types.len() == 1;
         let mut at = self.first;
@@ -80,10 +83,12 @@ impl Acknowledged<'_> {
 /// The reason an acknowledgement request was rejected as a whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
-    /// The member does not hold the record's lock, or has already acknowledged it.
+    /// The share group member acknowledged the record at this offset, but does not hold its
+    /// acquisition lock or has already acknowledged it.
     #[error("record {0} is not acquired by this member")]
     NotAcquired(Offset),
-    /// The record has never been delivered.
+    /// The share group member acknowledged the record at this offset, which has never been
+    /// delivered.
     #[error("record {0} was not delivered")]
     NotDelivered(Offset),
 }

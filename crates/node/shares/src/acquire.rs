@@ -14,11 +14,11 @@ pub struct AcquireRequest<'a> {
     pub member: &'a MemberId,
     /// The maximum number of records to acquire.
     pub records_max: i64,
-    /// Whether `records_max` is a hard limit. Otherwise whole log batches are acquired, which is
-    /// cheaper.
+    /// Whether the member must never acquire more than `records_max` records. If `false`, it
+    /// acquires whole record batches and may exceed the limit, which is cheaper.
     pub is_strict: bool,
-    /// The number of records after which the acquired records are split into a new offset range
-    /// (`batch_size` in ShareFetch). A member acknowledges each range as a unit.
+    /// The target number of records in each range of offsets that the member acquires (`batch_size`
+    /// in ShareFetch). The member acknowledges each range as a unit.
     pub lot_size: i64,
 }
 
@@ -36,7 +36,7 @@ pub struct Batch {
 /// Whether a log batch contains deliverable records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BatchPayload {
-    /// Records that can be delivered.
+    /// The record batch contains records that can be delivered to share consumers.
     Records,
     /// The batch has nothing to deliver: it holds control records, or aborted records under
     /// `read_committed`.
@@ -54,7 +54,7 @@ pub struct Acquired {
     pub deliveries: i16,
 }
 
-/// Collects the ranges acquired by one request.
+/// Collects the offset ranges that a share group member acquires in one ShareFetch request.
 pub(crate) struct AcquiredRanges {
     ranges: Vec<Acquired>,
     pub(crate) count: i64,
@@ -136,8 +136,9 @@ impl SharePartition {
         got.ranges
     }
 
-    /// Acquires the leading records of `range` that share one delivery state, if they are
-    /// available. Returns the offset to continue at, or `None` to stop acquiring.
+    /// Acquires the first records of `range` for a share group member if they are available, up to
+    /// the first record with a different delivery state. Returns the offset to continue at, or
+    /// `None` if the caller must stop acquiring.
     fn acquire_run(
         &mut self,
         wanted: &AcquireRequest<'_>,
@@ -189,7 +190,8 @@ impl SharePartition {
         (!is_suspicious).then_some(run.end)
     }
 
-    /// Archives offsets at which the log has no deliverable record.
+    /// Marks the offsets in `range` as archived, so that the share group skips them. Used where the
+    /// log has no deliverable record.
     pub(crate) fn archive_gap(&mut self, range: Range<Offset>) {
         self.window.change(&range, |record| {
             if matches!(record.state, State::Available { .. }) {

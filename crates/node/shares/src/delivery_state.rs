@@ -10,7 +10,8 @@
 use keld_types::MemberId;
 use std::time::Duration;
 
-/// The availability time of a record that waits for an earlier record of its key.
+/// A special "available from" time that is never reached. It marks a record that cannot be
+/// delivered until an earlier record with the same key is finished.
 pub(crate) const AFTER_EARLIER_KEY: Duration = Duration::MAX;
 
 /// A record's delivery state in a share group, as it is persisted. Each variant lists its state ID
@@ -71,7 +72,7 @@ pub(crate) struct Lock {
     pub(crate) until: Duration,
 }
 
-/// The state that a record enters when its delivery ends.
+/// The delivery state that a share group's record moves to when a delivery attempt ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
     Available,
@@ -122,13 +123,14 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// A record that has never been delivered.
+    /// The delivery state of a record that has never been delivered to the share group.
     pub(crate) const FRESH: Self =
         Self { deliveries: 0, state: State::Available { from: Duration::ZERO } };
-    /// An offset without a deliverable record.
+    /// The delivery state of an offset that has no deliverable record. It counts as archived.
     pub(crate) const GAP: Self = Self { deliveries: 0, state: State::Archived };
 
-    /// Whether the record has not reached a final state.
+    /// Whether the share group still has to finish the record, which is neither acknowledged nor
+    /// archived.
     pub(crate) const fn is_outstanding(&self) -> bool {
         !matches!(self.state, State::Acknowledged | State::Archived)
     }
@@ -149,7 +151,8 @@ impl Record {
         }
     }
 
-    /// Moves the record to the state `outcome`.
+    /// Sets the record's delivery state to `outcome`. If the record becomes available again, it can
+    /// be acquired from the time `available_from` on.
     pub(crate) fn transition(&mut self, outcome: Outcome, available_from: Duration) {
         self.state = match outcome {
             Outcome::Available => State::Available { from: available_from },

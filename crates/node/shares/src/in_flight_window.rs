@@ -21,7 +21,7 @@ pub(crate) struct Window {
     start: Offset,
     end: Offset,
     runs: BTreeMap<Offset, Run>,
-    /// Number of records that have not reached a final state.
+    /// The number of tracked records that are neither acknowledged nor archived.
     outstanding: i64,
     /// A counter that is incremented whenever records reach a final delivery state or are released
     /// for redelivery.
@@ -29,7 +29,8 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Creates an empty range of tracked delivery states that starts and ends at offset `at`.
+    /// Creates a share partition's window of in-flight records. It is empty, and both starts and
+    /// ends at offset `at`.
     pub(crate) const fn new(at: Offset) -> Self {
         Self { start: at, end: at, runs: BTreeMap::new(), outstanding: 0, freed: 0 }
     }
@@ -40,7 +41,8 @@ impl Window {
         self.start
     }
 
-    /// The first offset that has not been considered for delivery.
+    /// The offset after the share partition's last tracked record. No record from this offset on
+    /// has been considered for delivery yet.
     pub(crate) const fn end(&self) -> Offset {
         self.end
     }
@@ -49,7 +51,8 @@ impl Window {
         self.outstanding
     }
 
-    /// A counter that changes whenever records are finished or released.
+    /// Returns a counter that increases whenever records reach a final delivery state or are
+    /// released for redelivery. Callers compare two readings to detect such changes.
     pub(crate) const fn freed(&self) -> u64 {
         self.freed
     }
@@ -64,7 +67,8 @@ impl Window {
         self.at(offset).is_some_and(Record::is_outstanding)
     }
 
-    /// Whether a member holds the record at `offset`.
+    /// Whether a share group member holds the acquisition lock of the record at `offset`, or its
+    /// acknowledgement is still being persisted.
     pub(crate) fn is_locked(&self, offset: Offset) -> bool {
         self.at(offset).is_some_and(Record::is_locked)
     }
@@ -94,7 +98,8 @@ impl Window {
         runs.map(move |(run, record)| (run.start..run.end.min(end), record))
     }
 
-    /// Extends the tracked offsets up to `to`, giving the new offsets the delivery state `record`.
+    /// Extends the share partition's window of in-flight records up to offset `to`. The added
+    /// offsets get the delivery state `record`.
     pub(crate) fn push(&mut self, to: Offset, record: Record) {
         let first = self.end;
         if to <= first {
@@ -145,7 +150,7 @@ impl Window {
         self.start != before
     }
 
-    /// Drops all records below `to`, whatever their state.
+    /// Stops tracking the delivery state of all records below offset `to`, even unfinished ones.
     pub(crate) fn cut_before(&mut self, to: Offset) {
         self.freed = self.freed.wrapping_add(1);
         if to >= self.end {
@@ -164,7 +169,7 @@ impl Window {
         self.start = self.start.max(to);
     }
 
-    /// Drops all records at or after `to`.
+    /// Stops tracking the delivery state of all records at or after offset `to`.
     pub(crate) fn cut_from(&mut self, to: Offset) {
         if to >= self.end {
             return;
@@ -183,8 +188,8 @@ impl Window {
         self.end = to;
     }
 
-    /// Splits the range of offsets with equal delivery state that contains `at`, so that a range
-    /// starts at `at`.
+    /// Splits the stored run of offsets that contains `at` in two, so that the offsets from `at` on
+    /// can get a different delivery state.
     fn split(&mut self, at: Offset) {
         let Some((_, run)) = self.runs.range_mut(..at).next_back() else { return };
         if run.end <= at {

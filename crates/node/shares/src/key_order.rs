@@ -4,17 +4,21 @@ use crate::in_flight_window::Window;
 use keld_types::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The offsets of each key's unfinished records, in order.
+/// For each record key, the sorted offsets of the records that the share group has not finished.
+/// Used to deliver the records of a key in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyQueues {
     pub(crate) by_key: BTreeMap<u64, BTreeSet<Offset>>,
-    /// The value of the counter of finished and released records ([`Window::freed`]) when the
-    /// per-key queues were last checked for records that became available.
+    /// The value of [`Window::freed`], a counter of finished and released records, at the last scan
+    /// for records whose turn has come in their key's order. A different value means that another
+    /// scan is needed.
     pub(crate) checked_at: u64,
 }
 
 impl KeyQueues {
-    /// Adds `record` to its key's queue and returns whether it may be acquired now.
+    /// Adds the offset `record` to the queue of its key, and returns whether a member may acquire
+    /// that record now. It may if all earlier records of the key are finished and no record of the
+    /// key is locked.
     pub(crate) fn has(&mut self, key: u64, record: Offset, window: &Window) -> bool {
         let offsets = self.by_key.entry(key).or_default();
         offsets.insert(record);

@@ -11,15 +11,16 @@ use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
 
-/// Maximum number of records that wait for their delivery time or for an earlier record of their
-/// key.
+/// The maximum number of records that a share partition holds back, either until their scheduled
+/// delivery time or until an earlier record with the same key is finished.
 const PARKED_MAX: i64 = 50_000;
 
 /// The delivery state of one partition's records for one share group.
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     pub(crate) window: Window,
-    /// No record below this offset is available, whether now or after a delay.
+    /// The offset at which the search for records to deliver can start. No record below it is
+    /// available for delivery, either now or after a delay.
     pub(crate) available_from: Offset,
     /// The earliest time at which a record's acquisition lock expires or its delivery delay ends.
     pub(crate) alarm: Option<Duration>,
@@ -119,17 +120,20 @@ impl SharePartition {
         self.window.start()
     }
 
-    /// The first offset that has not been considered for delivery.
+    /// The share partition's end offset. No record from this offset on has been considered for
+    /// delivery yet.
     pub fn end(&self) -> Offset {
         self.window.end()
     }
 
-    /// The time by which [`Self::expire`] must be called.
+    /// Returns the time at which the next acquisition lock expires or delivery delay ends, if any.
+    /// The caller must call [`Self::expire`] by then.
     pub fn alarm(&self) -> Option<Duration> {
         self.alarm
     }
 
-    /// The offset to fetch from next, or `None` if no record can be acquired now.
+    /// Returns the offset from which to read the log for the next share fetch, or `None` if no
+    /// record can be acquired now.
     pub fn next(&mut self, rules: &DeliverySettings, now: Duration) -> Option<Offset> {
         self.expire(rules, now);
         self.advance_key_queues();
@@ -156,9 +160,10 @@ impl SharePartition {
         ready.or_else(|| self.has_room(rules).then_some(end))
     }
 
-    /// Whether new records may be acquired under `share.partition.max.record.locks`. Records that
-    /// wait for their delivery time or for an earlier record of their key do not count towards that
-    /// limit, but have their own.
+    /// Whether the share partition is below its limit of in-flight records
+    /// (`share.partition.max.record.locks`), so that members may acquire new ones. Records that
+    /// wait for their delivery time or for an earlier record of their key count against a separate
+    /// limit.
     pub(crate) fn has_room(&self, rules: &DeliverySettings) -> bool {
         self.window.outstanding() - self.parked < rules.locks_max && self.parked < PARKED_MAX
     }
@@ -267,7 +272,8 @@ impl SharePartition {
     }
 }
 
-/// The next state of a released record, given its delivery count.
+/// Returns the delivery state that a record gets when it is released after `deliveries` deliveries.
+/// It is available again unless it has reached the delivery limit.
 pub(crate) fn released(deliveries: i16, rules: &DeliverySettings) -> Outcome {
     match (deliveries >= rules.deliveries_max, rules.has_dead_letters) {
         (false, _) => Outcome::Available,

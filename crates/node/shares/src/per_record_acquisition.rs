@@ -7,7 +7,8 @@ use crate::settings::DeliverySettings;
 use keld_types::Offset;
 use std::time::Duration;
 
-/// A record's offset and its delivery constraints.
+/// A record's offset, with the ordering key and the earliest delivery time that restrict when a
+/// share group may receive it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordConstraints {
     /// The record's offset.
@@ -19,7 +20,8 @@ pub struct RecordConstraints {
 }
 
 impl SharePartition {
-    /// Makes the next record of each key available once the previous one is finished or released.
+    /// For each record key, makes the next waiting record available for delivery if the previous
+    /// record with that key has been finished or released.
     pub(crate) fn advance_key_queues(&mut self) {
         let freed = self.window.freed();
         if self.key_queues.by_key.is_empty() || self.key_queues.checked_at == freed {

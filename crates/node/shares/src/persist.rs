@@ -74,9 +74,9 @@ impl SharePartition {
         Some(Write { start, finished: i32::try_from(finished).unwrap_or(i32::MAX), batches })
     }
 
-    /// Completes the in-flight write of the share partition's state to the share coordinator, and
-    /// returns its ticket. Requests that wait for this ticket or an earlier one can get their
-    /// response.
+    /// Completes the in-flight write of the share partition's state to the share coordinator.
+    /// Returns the write's ticket (sequence number): the broker can now answer the requests that
+    /// wait for this write or an earlier one.
     ///
     /// If the write failed, acknowledged records go back to being acquired by their members. Other
     /// changes stay in effect unpersisted, and the next leader may lose them.

@@ -15,21 +15,22 @@ pub struct DeliverySettings {
     pub deliveries_max: i16,
     /// `share.partition.max.record.locks`: maximum unfinished records per partition.
     pub locks_max: i64,
-    /// `share.retry.backoff.ms`: the delay after the first failed delivery. Doubles after each
-    /// further one.
+    /// `share.retry.backoff.ms`: how long a record waits to be redelivered after its first failed
+    /// delivery. The delay doubles after each further failure.
     pub retry_pause: Duration,
     /// Whether failed records go to a dead-letter topic before they are archived (KIP-1191).
     pub has_dead_letters: bool,
 }
 
 impl DeliverySettings {
-    /// The delivery count from which fewer records are redelivered at a time (KAFKA-19889), so that
-    /// one poison record does not use up its neighbours' delivery attempts.
+    /// Returns the delivery count at which the broker starts to redeliver fewer records at a time
+    /// (KAFKA-19889). This keeps one poison record from using up its neighbours' delivery attempts.
     pub(crate) fn isolation_threshold(&self) -> i16 {
         (self.deliveries_max / 2 + self.deliveries_max % 2).max(2)
     }
 
-    /// The time at which a record released now may be redelivered. Zero means immediately.
+    /// Returns the time at which a record may be redelivered if it is released at `now` after
+    /// `deliveries` deliveries. Zero means immediately.
     pub(crate) fn available_from(&self, deliveries: i16, now: Duration) -> Duration {
         if deliveries < 1 || self.retry_pause.is_zero() {
             return Duration::ZERO;

@@ -4,14 +4,16 @@ use crate::delivery_state::DeadLetterCause;
 use keld_types::Offset;
 use std::ops::Range;
 
-/// The persisted state of a range of records.
+/// The delivery state and delivery count of a range of offsets, as the share coordinator persists
+/// them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StateBatch {
     /// The first offset of the range.
     pub first: Offset,
     /// The last offset of the range, inclusive.
     pub last: Offset,
-    /// The ID of a [`DeliveryState`](crate::DeliveryState).
+    /// The delivery state of the records in the range, as the numeric ID of a
+    /// [`DeliveryState`](crate::DeliveryState).
     pub state: i8,
     /// The number of times that each record in the range has been delivered.
     pub deliveries: i16,
@@ -44,7 +46,8 @@ pub struct DeadLetter {
     pub last: Offset,
     /// The number of times that each of the failed records was delivered.
     pub deliveries: i16,
-    /// The reason the records failed.
+    /// Why the records go to the dead-letter queue: a member rejected them, or they reached the
+    /// delivery limit.
     pub cause: DeadLetterCause,
 }
 
@@ -60,11 +63,11 @@ pub(crate) struct PendingWrites {
     /// state changed.
     pub(crate) is_start_dirty: bool,
     pub(crate) in_flight: Option<Vec<Range<Offset>>>,
-    /// The offset ranges that the in-flight write to the share coordinator marks for the
-    /// dead-letter queue.
+    /// The offset ranges that the in-flight write to the share coordinator persists as `Archiving`,
+    /// which means that they are bound for the dead-letter queue.
     pub(crate) archiving: Vec<Range<Offset>>,
-    /// Dead letters that are ready to send. They are queued after the write of their `Archiving`
-    /// state.
+    /// The ranges of failed records that are ready to be written to the dead-letter queue. A range
+    /// is added once the write of its `Archiving` state to the share coordinator has ended.
     pub(crate) letters: Vec<DeadLetter>,
 }
 

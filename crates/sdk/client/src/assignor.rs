@@ -62,7 +62,8 @@ impl Assignor {
         matches!(self, Self::CooperativeSticky | Self::Colocated)
     }
 
-    /// Computes the assignment. `partitions` holds the partition count of every existing topic.
+    /// Assigns partitions to the members of a consumer group with this strategy. `partitions` holds
+    /// the partition count of every existing topic.
     pub(crate) fn assign(
         self,
         members: &BTreeMap<String, Subscription>,
@@ -86,7 +87,8 @@ pub(crate) struct Subscription {
     pub(crate) owned: BTreeSet<TopicPartition>,
     /// The group generation in which the member owned the partitions that it reports, or −1.
     pub(crate) generation: i32,
-    /// `group.instance.id`, which keeps a static member's position in the sort order stable.
+    /// The member's `group.instance.id`, if it is a static member. Assignors sort static members by
+    /// this ID, so that a restart does not change their order.
     pub(crate) instance_id: Option<String>,
     pub(crate) rack: Option<String>,
 }

@@ -29,8 +29,9 @@ const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(2);
 pub struct Client {
     inner: Arc<Inner>,
     lane: u32,
-    /// Locked while a newly opened connection is handed to the requests that wait for it, so that a
-    /// newer request cannot overtake them. See `in_order`.
+    /// A lock that keeps requests in order. It is held while a newly opened broker connection is
+    /// handed to the requests that waited for it, so that a newer request cannot be sent first. See
+    /// `in_order`.
     handover: Arc<Mutex<()>>,
 }
 
@@ -41,18 +42,20 @@ struct Inner {
     /// applied.
     to_brokers: Env,
     config: ClientConfig,
-    /// The open or opening connections, by broker address and lane. A lane is a numbered,
-    /// independent set of connections, which `separate` creates.
+    /// The connection pool, including connections that are still being opened. The key is the
+    /// broker's address and a number that identifies a set of connections. Each client that
+    /// `Client::separate` creates has its own number.
     slots: Mutex<BTreeMap<(Address, u32), Slot>>,
     lanes: AtomicU32,
     state: Mutex<State>,
 }
 
-/// An open connection, or the callers waiting for the single connection attempt.
+/// An entry of the connection pool: either an open connection to a broker, or the callers that wait
+/// while it is being opened.
 ///
-/// The attempt runs in its own task, so a caller that is not being polled cannot block the others.
-/// Waiters are woken in arrival order to keep a producer's requests ordered. A `tokio::sync::watch`
-/// would wake them in random order.
+/// The connection is opened once, in its own task, so a caller that is not being polled cannot
+/// block the others. Waiters are woken in arrival order to keep a producer's requests ordered. A
+/// `tokio::sync::watch` would wake them in random order.
 #[derive(Debug)]
 enum Slot {
     Connecting(Vec<oneshot::Sender<Result<Connection, ClientError>>>),
@@ -74,7 +77,8 @@ struct State {
 /// The cluster's finalized `transaction.version`, from ApiVersions responses.
 #[derive(Clone, Copy, Debug)]
 struct TransactionLevel {
-    /// The finalized features epoch. It increases with every feature change.
+    /// The epoch of the cluster's finalized feature levels, from ApiVersions. It increases whenever
+    /// a feature level changes.
     epoch: i64,
     level: i16,
 }
@@ -156,11 +160,12 @@ impl Client {
         Self { inner: Arc::clone(&self.inner), lane, handover: Arc::default() }
     }
 
-    /// Runs `task`, which pipelines requests, so that its requests reach the broker in the order in
-    /// which they were created.
+    /// Runs `task`, a future that sends several requests without awaiting each response, and
+    /// ensures that the requests reach the broker in the order in which they were created.
     ///
-    /// On a multi-thread runtime, a connection could otherwise open while `task` is being polled. A
-    /// new request would then use that connection ahead of the older requests that waited for it.
+    /// Without this, on a multi-thread runtime, a connection could finish opening while `task` is
+    /// being polled. A new request would then use that connection ahead of the older requests that
+    /// waited for it.
     pub(crate) async fn in_order<T>(&self, task: impl Future<Output = T>) -> T {
         let mut task = pin!(task);
         poll_fn(|context| {
@@ -328,7 +333,8 @@ impl Client {
         Ok(versions)
     }
 
-    /// The cluster's `transaction.version`, at the highest features epoch seen on any connection.
+    /// Returns the cluster's `transaction.version` feature level. If brokers reported different
+    /// levels, the one with the newest features epoch wins.
     pub(crate) fn transaction_version(&self) -> i16 {
         self.state().transactions.level
     }
@@ -398,7 +404,8 @@ impl Client {
         self.retrying_if(what, ClientError::is_retriable, call).await
     }
 
-    /// Like [`retrying`](Self::retrying), with the caller's choice of retriable errors.
+    /// Retries a call with backoff, like [`retrying`](Self::retrying), but the caller decides which
+    /// errors are retriable.
     pub(crate) async fn retrying_if<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         what: &str,
@@ -432,7 +439,8 @@ impl Client {
         }
     }
 
-    /// Returns a connection to any broker. Logs once, at info level, if none is reachable.
+    /// Returns a connection to any reachable broker, with the broker's address. If no broker is
+    /// reachable, logs the outage once, at info level.
     async fn any(&self) -> Result<(Address, Connection), ClientError> {
         let clock = &*self.env().clock;
         let now = clock.monotonic();
@@ -479,7 +487,8 @@ impl Client {
         tracing::info!("{reason}; still trying");
     }
 
-    /// Tries the known brokers round-robin, then the bootstrap addresses.
+    /// Finds a reachable broker and returns its address and connection. Tries the brokers in the
+    /// cached metadata round-robin, then the bootstrap addresses.
     async fn find_any(&self) -> Result<(Address, Connection), ClientError> {
         let (known, turn) = {
             let mut state = self.state();

@@ -54,7 +54,7 @@ impl ClientConfig {
     }
 }
 
-/// An address that is not `host:port`.
+/// The error for a broker address that is not of the form `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{0}` is not an address: expected host:port, or a comma-separated list of them")]
 pub struct InvalidAddress(String);

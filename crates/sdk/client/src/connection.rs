@@ -56,7 +56,7 @@ impl Connection {
         Ok((Self { transport, clock: Arc::clone(&env.clock) }, versions))
     }
 
-    /// Whether requests can still be sent.
+    /// Whether the connection to the broker is still open, so that requests can be sent on it.
     pub(crate) fn is_alive(&self) -> bool {
         self.transport.is_alive()
     }

@@ -47,7 +47,8 @@ enum Subscription {
     None,
     Topics(BTreeSet<TopicName>),
     Matching(TopicFilter),
-    /// A regular expression that the broker evaluates (KIP-848).
+    /// The consumer subscribes to the topics that match this regular expression, which the broker
+    /// evaluates (KIP-848).
     Regex(String),
     Manual,
 }
@@ -71,8 +72,8 @@ struct PartitionState {
     position: Option<Offset>,
     /// The leader epoch of the record before the consumer's position in the partition, if known.
     leader_epoch: Option<LeaderEpoch>,
-    /// The offset lookup that must run before the partition has a position again. Set by seeks and
-    /// offset resets.
+    /// The offset, such as the earliest or latest, that the consumer must look up with ListOffsets
+    /// before it can read the partition again. Set by seeks and offset resets.
     reset: Option<OffsetSpec>,
     is_paused: bool,
     high_watermark: Option<Offset>,
@@ -98,7 +99,8 @@ pub struct Consumer {
     events: Vec<RebalanceEvent>,
     committed_at: Monotonic,
     turn: u64,
-    /// Partition counts by topic at the last join, if this member is the group leader.
+    /// The partition count of each topic when the consumer last joined its group. `None` unless
+    /// this consumer is the group leader.
     snapshot: Option<BTreeMap<TopicName, usize>>,
     matched: BTreeSet<TopicName>,
     retry_at: Option<Monotonic>,

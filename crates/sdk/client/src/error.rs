@@ -69,7 +69,7 @@ pub enum ClientError {
     /// An operation timed out.
     #[error("{what} took longer than {} ms", .after.as_millis())]
     Timeout {
-        /// The operation that timed out.
+        /// A description of the client call that timed out, for the error message.
         what: String,
         /// The timeout that elapsed.
         after: Duration,
@@ -96,7 +96,7 @@ pub enum ClientError {
     /// The broker returned an error code.
     #[error("{what}: {error}")]
     Api {
-        /// The operation that failed.
+        /// A description of the client call that the broker rejected, for the error message.
         what: String,
         /// The broker's error.
         error: ApiError,
@@ -106,7 +106,7 @@ pub enum ClientError {
     Topic {
         /// The topic's name.
         topic: TopicName,
-        /// A description of the problem.
+        /// Why the topic or partition is unavailable.
         reason: String,
     },
     /// A record cannot be sent, for example because it is too large.
@@ -172,7 +172,8 @@ impl ClientError {
         Self::Topic { topic: topic.clone(), reason }
     }
 
-    /// The error for a record whose produce outcome is unknown and whose retry could duplicate it.
+    /// Creates the error for a record that the broker may or may not have written, and that the
+    /// producer cannot retry without risking a duplicate.
     pub(crate) fn may_be_written(partition: &TopicPartition, last_error: String) -> Self {
         let what = format!("a record for {partition} may or may not have been written");
         // Kafka's own clients report this code.

@@ -20,8 +20,9 @@ impl HeartbeatSchedule {
         self.failures > 0
     }
 
-    /// Waits for the coordinator's heartbeat interval, or for the backoff after a failure. Returns
-    /// early when the member has an update to send. Returns non-retriable errors.
+    /// Waits until the group member's next heartbeat is due: after the coordinator's heartbeat
+    /// interval, or after a backoff if the last heartbeat failed. The wait ends early when the
+    /// member has an update to send. Fails if the last heartbeat's error is not retriable.
     pub(crate) async fn wait(
         &mut self,
         (client, group): (&Client, &GroupId),

@@ -102,7 +102,8 @@ pub use keld_types::{
     TopicPartition, TransactionalId, Uuid,
 };
 
-/// ACLs and SCRAM hashes for [`Admin`], and the parts of a [`ConnectionProtection`].
+/// Security types: the ACLs and SCRAM hash functions that [`Admin`] calls take, and the TLS and
+/// SASL settings that make up a [`ConnectionProtection`].
 pub mod security {
     pub use keld_config::{
         ClientAuth, ConfigError, InvalidProperties, Properties, Secret, SecurityProtocol,

@@ -66,7 +66,7 @@ pub struct ClusterMetadata {
     pub controller: Option<BrokerId>,
     /// The live brokers.
     pub brokers: BTreeMap<BrokerId, BrokerMetadata>,
-    /// The topics fetched so far.
+    /// The metadata of the topics that the client has requested so far, by topic name.
     pub topics: BTreeMap<TopicName, TopicMetadata>,
     /// Requested topics for which the broker returned an error.
     pub refused: BTreeMap<TopicName, ApiError>,
@@ -82,7 +82,9 @@ impl ClusterMetadata {
         self.topics.get(topic)?.partition(partition)
     }
 
-    /// Merges a Metadata response. Topics absent from it are kept unless `is_all_topics` is set.
+    /// Updates the cached cluster metadata from a Metadata response. Cached topics that the
+    /// response does not list are kept, unless `is_all_topics` says that the request asked for all
+    /// topics.
     pub(crate) fn merge(&mut self, response: &MetadataResponse, is_all_topics: bool) {
         self.cluster_id = response.cluster_id.as_ref().map(String::from);
         self.controller = broker_id(response.controller_id);

@@ -108,8 +108,8 @@ impl ProducerConfig {
 pub struct ProducerRecord {
     /// The destination topic.
     pub topic: TopicName,
-    /// The destination partition. With `None`, the key's hash selects it, or the sticky partitioner
-    /// if there is no key.
+    /// The destination partition. If `None`, the producer chooses it from the hash of the key, or
+    /// with the sticky partitioner if the record has no key.
     pub partition: Option<PartitionIndex>,
     /// The record's timestamp in milliseconds since the Unix epoch. `None` uses the current time.
     pub timestamp: Option<i64>,
@@ -215,7 +215,8 @@ impl Producer {
         Ok(Self::start(client, config, None))
     }
 
-    /// Starts the sender task. The caller must have validated `config`.
+    /// Creates the producer and starts its background task, which sends the batches. The caller
+    /// must have validated `config`.
     fn start(
         client: &Client,
         config: ProducerConfig,
@@ -331,7 +332,8 @@ impl Producer {
     }
 }
 
-/// Looks up a topic whose metadata has already been requested.
+/// Returns a topic's entry in the cluster metadata. The caller must already have requested the
+/// topic's metadata from a broker.
 fn known<'m>(
     metadata: &'m ClusterMetadata,
     topic: &TopicName,

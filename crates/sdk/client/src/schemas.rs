@@ -31,7 +31,8 @@ pub enum SchemaFault {
     Value(String),
 }
 
-/// `_schemas` record values by subject and version.
+/// The registered schema versions: the JSON value of each record in the `_schemas` topic, by
+/// subject and version number.
 type Versions = BTreeMap<(String, i64), Value>;
 
 /// A cache of the schemas in the registry's default context, read from the `_schemas` topic.
@@ -132,7 +133,8 @@ impl Schemas {
         format!("schema {id} is not known")
     }
 
-    /// Decodes a wire-format value to JSON text and returns it with its schema.
+    /// Decodes a record value in the Schema Registry wire format. Returns the value as JSON text,
+    /// and the schema that it was written with.
     pub async fn decode(&mut self, value: &[u8]) -> Result<(String, Arc<Schema>), SchemaFault> {
         let framed = value.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
         let reason = "the value does not start with the magic byte 0 and a schema ID";

@@ -71,7 +71,8 @@ pub struct ShareConsumer {
     in_flight: Mutex<InFlight>,
     /// Fetched records that `poll` has not returned yet.
     ready: Vec<ShareRecord>,
-    /// Unacknowledged records from the last poll. Used only with implicit acknowledgement.
+    /// The records from the last poll that the application has not acknowledged. Tracked only with
+    /// implicit acknowledgement, in which the next poll or commit accepts them.
     open: BTreeSet<(BrokerId, TopicIdPartition, Offset)>,
     /// Acknowledgement results since the last commit, by partition.
     ack_results: BTreeMap<TopicPartition, ApiResult<()>>,
@@ -193,7 +194,8 @@ impl ShareConsumer {
         records
     }
 
-    /// Sends all pending acknowledgements and awaits the responses. `is_last` closes the sessions.
+    /// Sends all pending acknowledgements to the brokers and awaits the responses. If `is_last` is
+    /// set, the requests also close the share sessions.
     async fn settle(&mut self, is_last: bool) -> Result<(), ClientError> {
         loop {
             let due = self.sessions.iter().filter(|(_, session)| {

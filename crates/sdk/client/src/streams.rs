@@ -56,7 +56,7 @@ pub struct StreamsMemberConfig {
     pub instance_id: Option<String>,
     /// `application.server`: the endpoint on which the process serves interactive queries.
     pub endpoint: Option<Address>,
-    /// The time allowed for revoking tasks.
+    /// How long the member may take to give up its revoked tasks in a rebalance.
     pub rebalance_timeout: Duration,
     /// The application's subtopologies.
     pub topology: Vec<SubtopologySpec>,
@@ -84,9 +84,10 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     epoch: i32,
-    /// A target assignment that the application has not taken yet.
+    /// The latest task assignment from the group coordinator, or the error that ended the
+    /// membership. `None` once the application has collected it.
     target: Option<Result<StreamsTasks, ClientError>>,
-    /// The tasks that the application last reported.
+    /// The stream tasks that the application last reported as running on this member.
     owned: StreamsTasks,
     /// Whether the tasks that the application owns have changed since the last heartbeat.
     is_owned_changed: bool,
@@ -102,7 +103,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the membership with `error`.
+    /// Records that the member has lost its place in the streams group because of `error`.
     fn lose(&self, error: ClientError) {
         let mut state = self.state();
         state.is_lost = true;
@@ -189,7 +190,8 @@ impl Drop for StreamsMember {
     }
 }
 
-/// A heartbeat request with only the member's identity set.
+/// Builds a StreamsGroupHeartbeat request in which only the fields that identify the member are
+/// set.
 fn named(shared: &Shared) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         group_id: Str::from(shared.config.group.as_str()),

@@ -71,9 +71,10 @@ pub struct TransactionalProducer {
     identity: ProducerIdentity,
     registration: PartitionRegistration,
     phase: Phase,
-    /// Whether the transaction may contain partitions or offsets, so that EndTxn is needed.
+    /// Whether partitions or offsets may have been added to the transaction. If not, it can end
+    /// without an EndTxn request.
     has_participants: AtomicBool,
-    /// Whether a failed call has made the transaction abort-only.
+    /// Whether a call has failed in the open transaction, which can then only be aborted.
     has_failed: AtomicBool,
     open: Mutex<OpenTransaction>,
 }
@@ -82,7 +83,8 @@ pub struct TransactionalProducer {
 enum Phase {
     Idle,
     Open,
-    /// EndTxn may have been sent, and its outcome is unknown.
+    /// The transaction is being committed or aborted. The producer may have sent EndTxn, but does
+    /// not know the outcome yet.
     Ending(Ending),
     /// The transaction has ended, but the producer needs a new producer epoch before it can begin
     /// the next one.
@@ -323,8 +325,8 @@ impl TransactionalProducer {
         failure.or_else(|| self.producer.failure().map(TransactionError::of_record))
     }
 
-    /// Makes the open transaction abort-only. A call with an unknown outcome counts as a failure,
-    /// because a commit could omit its data.
+    /// Records `error` as the reason why the open transaction can now only be aborted. A call with
+    /// an unknown outcome counts as a failure too, because a commit could omit that call's data.
     fn failed(&self, error: TransactionError) -> TransactionError {
         let error = match error {
             TransactionError::Unanswered(error) => TransactionError::Abortable(error),

@@ -31,7 +31,8 @@ pub use layer::EventLayer;
 use queue::Queue;
 pub use {tracing, tracing_subscriber};
 
-/// A handle to the event buffer and its sender thread.
+/// Sends an application's `tracing` events to Keld. This is a handle to the buffer of unsent events
+/// and the thread that sends them.
 #[derive(Clone, Debug)]
 pub struct Events {
     queue: Arc<Queue>,

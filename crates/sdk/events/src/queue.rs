@@ -19,7 +19,7 @@ pub(crate) struct Queue {
 struct State {
     events: VecDeque<String>,
     bytes: usize,
-    /// Whether a batch is in flight.
+    /// Whether the sender thread is currently posting a batch of events over HTTP.
     is_sending: bool,
     lost: u64,
     /// The number of dropped events whose loss has already been reported to the server.
@@ -35,7 +35,8 @@ impl Queue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues an event, or counts it as lost. Non-critical events may use only half of the buffer.
+    /// Queues a log event for sending, or counts it as lost if the buffer is full. Unless
+    /// `is_critical` is set, the event is queued only if the buffer stays at most half full.
     pub(crate) fn put(&self, event: String, is_critical: bool) {
         let mut state = self.lock();
         let most = if is_critical { self.bytes_max } else { self.bytes_max / 2 };
@@ -68,8 +69,9 @@ impl Queue {
         (lines, count, state.lost - state.reported)
     }
 
-    /// Completes the batch of events in flight. `reported` is the number of dropped events that the
-    /// request reported to the server, and `refused` the number of events that the server rejected.
+    /// Records that the HTTP request with the current batch of events has finished. `reported` is
+    /// the number of dropped events that the request told the server about. `refused` is the number
+    /// of events that the server rejected.
     pub(crate) fn done(&self, reported: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;

@@ -159,7 +159,7 @@ async fn visit(env: &Env, client: &Client) -> Result<(), Box<dyn Error + Send + 
     Ok(())
 }
 
-/// The latest values of all reports.
+/// The latest values of the example shop's reports, such as sales per minute, for printing.
 #[derive(Default)]
 struct Board {
     /// Sales in cents, by minute since the Unix epoch.

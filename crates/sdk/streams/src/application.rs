@@ -53,7 +53,7 @@ pub enum ApplicationError {
     /// The transactional producer failed permanently.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    /// Stored state cannot be deserialized.
+    /// The contents of a state store cannot be deserialized.
     #[error(transparent)]
     State(#[from] UnreadableState),
     /// The state directory is unusable. Free disk space or change [`Settings::directory`].
@@ -68,13 +68,14 @@ pub enum ApplicationError {
     /// The operating system could not start the threads.
     #[error("cannot start threads: {0}")]
     Threads(#[from] std::io::Error),
-    /// A user function of a stateful operator or a table panicked. Its transaction is not
-    /// committed.
+    /// A user-supplied function panicked in a stateful operator or a table operator. The
+    /// transaction that was open at the time is not committed.
     #[error("a thread of the application panicked; see standard error for the panic message")]
     Panic,
 }
 
-/// Stored state that does not match the topology's types.
+/// The error for a state store whose contents cannot be deserialized as the types that the topology
+/// declares.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UnreadableState(String);

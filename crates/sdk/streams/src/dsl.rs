@@ -128,7 +128,9 @@ impl Topology {
         self.plan().store(StorePlan::new(name, shape, Types::of::<K, V>(), node))
     }
 
-    /// Registers the callback that emits a store's changes at commit time, for `Updates::Last`.
+    /// Registers the callback that forwards a state store's changes to downstream operators at each
+    /// commit. It is used only with `Updates::Last`, in which tables emit one change per key and
+    /// commit.
     fn emit(&self, store: StoreId, emit: Arc<EmitChange>) {
         self.plan().stores[store.0].emit = Some(emit);
     }

@@ -66,8 +66,8 @@ pub(crate) type Update<K, V> =
 /// The operators that receive one operator's output, in the order in which they were added. The
 /// list cannot change after the first record.
 pub(crate) struct Downstream<S: ?Sized> {
-    /// The topology node index of the operator that forwards the records, under which they are
-    /// counted.
+    /// The index of the topology node that forwards records to these operators. Metrics count the
+    /// forwarded records under this index.
     place: usize,
     adding: Mutex<Vec<Arc<S>>>,
     steps: OnceLock<Box<[Arc<S>]>>,

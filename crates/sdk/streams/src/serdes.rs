@@ -31,7 +31,8 @@ impl BadData {
         Self { reason: reason.to_string(), is_transient: false }
     }
 
-    /// Creates a transient error that the data did not cause, such as an unreachable registry.
+    /// Creates a serialization error whose cause is temporary and not the data itself, such as an
+    /// unreachable Schema Registry.
     pub(crate) fn transient(reason: impl Display) -> Self {
         Self { is_transient: true, ..Self::new(reason) }
     }
@@ -59,7 +60,7 @@ pub trait Data: Clone + Send + Sync + 'static {
         encode(self).map(|bytes| Value::String(to_hex(&bytes)))
     }
 
-    /// The inverse of [`to_json`](Self::to_json).
+    /// Converts JSON back to a value of this type, as the inverse of [`to_json`](Self::to_json).
     fn of_json(json: &Value) -> Result<Self, BadData> {
         let bytes = json.as_str().and_then(from_hex);
         let bytes = bytes.ok_or_else(|| BadData::new("expected a hexadecimal string"))?;
@@ -122,7 +123,8 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair[1]).ok()).collect()
 }
 
-/// Serializes a Serde type as JSON (`impl Json for Order {}`) or with a registry schema.
+/// Lets a Serde type be a record key or value. It is serialized as plain JSON
+/// (`impl Json for Order {}`), or with a Schema Registry schema if the implementation provides one.
 ///
 /// Fields that the schema has and the type lacks are ignored. Fields that the schema may lack need
 /// `#[serde(default)]`.
@@ -263,8 +265,8 @@ macro_rules! numbers {
 
 numbers!(i32 u32 i64 u64 f64);
 
-/// A composite key: the first element's length (4 bytes, big-endian), then both elements. Kafka has
-/// no equivalent serializer.
+/// Serializes a pair, such as a composite key, as the first element's length (4 bytes, big-endian)
+/// followed by both elements. Kafka has no equivalent serializer.
 impl<A: Data, B: Data> Data for (A, B) {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         write_part(&self.0, bytes)?;

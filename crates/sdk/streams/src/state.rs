@@ -48,15 +48,17 @@ impl From<StateError> for Failure {
 /// An error from reading a state store.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
-    /// The stored value does not match the type in the topology.
+    /// A value in a state store cannot be deserialized as the type that the topology declares.
     #[error(
         "the state of `{store}` cannot be read: {reason}; if its type has changed, rename the operator"
     )]
     Type { store: String, reason: BadData },
-    /// The local files are corrupt. The store can be restored from the cluster.
+    /// The state store's files on the local disk are corrupt. The store can be restored from the
+    /// cluster.
     #[error("`{store}`: {error}")]
     Disk { store: String, error: DiskError },
-    /// A transient failure of an external service, such as the schema registry.
+    /// Reading the state store failed because an external service, such as the Schema Registry, is
+    /// temporarily unavailable.
     #[error(transparent)]
     Elsewhere(BadData),
 }
@@ -130,14 +132,16 @@ pub(crate) struct TaskConfig {
     pub(crate) keeps_late: bool,
 }
 
-/// The mutable state of one task, passed to every operator.
+/// The mutable state of one stream task, including its state stores and the current input record.
+/// Every operator receives it.
 #[derive(Debug)]
 pub(crate) struct State {
     names: Arc<[String]>,
     pub(crate) stores: Vec<Store>,
     pub(crate) globals: Arc<Globals>,
     pub(crate) config: TaskConfig,
-    /// The current input record. `None` during punctuation.
+    /// The input record that the stream task is processing. `None` while a processor's periodic
+    /// callback (punctuation) runs.
     pub(crate) source: Option<Source>,
     pub(crate) written: Vec<OutputRecord>,
     /// The largest record timestamp seen so far.
@@ -145,7 +149,8 @@ pub(crate) struct State {
     /// The wall-clock time in Unix milliseconds.
     pub(crate) wall_ms: i64,
     pub(crate) counts: Counts,
-    /// Records forwarded per operator since the counts were last collected.
+    /// The number of records that each operator has forwarded since these counts were last added to
+    /// the process's metrics, by topology node index.
     pub(crate) steps: Vec<u64>,
     /// Whether the current record has already been dead-lettered as late.
     is_late: bool,
@@ -184,7 +189,8 @@ impl State {
         self.is_late = false;
     }
 
-    /// Counts a record forwarded or written by an operator.
+    /// Increments the count of records that the operator with topology node index `place` has
+    /// forwarded or written.
     pub(crate) fn count_step(&mut self, place: usize) {
         if let Some(count) = self.steps.get_mut(place) {
             *count += 1;
@@ -216,7 +222,8 @@ impl State {
         found.map_err(|error| StateError::Disk { store: self.names[id.0].clone(), error })
     }
 
-    /// Returns the timestamp and value of `key`.
+    /// Looks up `key` in one of the task's state stores, and returns the entry's timestamp and
+    /// deserialized value.
     pub(crate) fn get<V: Data>(
         &mut self,
         id: StoreId,
@@ -233,7 +240,7 @@ impl State {
         }
     }
 
-    /// Returns the entries with keys in `from..=to`.
+    /// Returns the entries of one of the task's state stores whose keys are in `from..=to`.
     pub(crate) fn range(
         &self,
         id: StoreId,
@@ -268,7 +275,8 @@ impl State {
         self.written.push(OutputRecord { sink: Some(sink), key, value, timestamp, headers });
     }
 
-    /// Counts the current record as late, and dead-letters it once if configured.
+    /// Counts the current input record as late, because its window has closed. If the application
+    /// keeps late records, also sends the record to the dead-letter topic, at most once.
     pub(crate) fn drop_late(&mut self) {
         self.counts.late += 1;
         if self.config.keeps_late && !std::mem::replace(&mut self.is_late, true) {

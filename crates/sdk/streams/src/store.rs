@@ -21,7 +21,8 @@ use memory_entries::{Before, Slot, Slots};
 use restore_buffer::RestoreBuffer;
 use std::collections::BTreeMap;
 
-/// An upper bound for all keys: no key starts with this many `0xff` bytes.
+/// A key that sorts after every real key of a state store, for use as the end of an unbounded range
+/// scan. No real key starts with 64 `0xff` bytes.
 pub(crate) const KEYS_END: &[u8] = &[u8::MAX; 64];
 
 /// The approximate memory overhead per key, in bytes.
@@ -30,7 +31,8 @@ const SLOT_BYTES: usize = 144;
 /// Store changes that are not on disk yet.
 #[derive(Debug)]
 pub(crate) enum Changes {
-    /// The store's changes, sorted by key. An entry of `None` is a deletion.
+    /// The state store's unsaved changes, sorted by key. `None` in place of an entry means that the
+    /// key was deleted.
     Sorted(Vec<(Raw, Option<Entry>)>),
     /// The store's changes as changelog records, in the order in which they were restored.
     RestoreBuffer(RestoreBuffer),
@@ -63,14 +65,17 @@ pub(crate) enum AfterSave {
     OnDiskOnly,
 }
 
-/// Store metadata that is persisted with the entries.
+/// A state store's latest timestamps and last sequence number, which are written to disk together
+/// with its entries.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
-    /// The largest timestamp stored, which drives retention.
+    /// The largest timestamp of any entry written to the state store. Entries expire relative to
+    /// this time.
     latest: i64,
     /// The largest record timestamp that the operator owning this state store has seen.
     seen: i64,
-    /// The last sequence number, which distinguishes records with equal key and timestamp.
+    /// The last sequence number that the state store has issued. These numbers distinguish records
+    /// with equal key and timestamp.
     number: u32,
 }
 
@@ -81,8 +86,8 @@ pub(crate) struct Store {
     slots: Slots,
     /// Keys changed since the last commit, in order of first change.
     changed: Vec<Raw>,
-    /// The store's keys, indexed by their entries' timestamps. May list keys that were since
-    /// deleted or have a new timestamp.
+    /// An index from timestamps to the keys of the state store's entries. It may still list a key
+    /// that has since been deleted or has a new timestamp.
     by_time: BTreeMap<i64, Vec<Raw>>,
     counters: Counters,
     counters_before: Counters,
@@ -91,8 +96,8 @@ pub(crate) struct Store {
     keyspace: Option<Keyspace>,
     /// Whether some of the state store's entries are not in memory and exist only on disk.
     is_partly_out: bool,
-    /// The changelog records that were restored while all of the store's entries were on disk,
-    /// buffered until they are written there too.
+    /// Restored changelog records that wait to be written to disk. Used instead of the in-memory
+    /// map while all of the state store's entries are on disk.
     run: RestoreBuffer,
 }
 
@@ -257,7 +262,8 @@ impl Store {
         }
     }
 
-    /// Moves restored records that were not written to disk into memory.
+    /// Ends the state store's restore: moves the buffered changelog records that have not been
+    /// written to disk into the in-memory map, where reads find them.
     pub(crate) fn end_restore(&mut self) {
         std::mem::take(&mut self.run).drain(|key, entry| self.keep(key, entry));
     }
@@ -316,7 +322,8 @@ impl Store {
         }
     }
 
-    /// The earliest timestamp that has not expired.
+    /// Returns the oldest timestamp that the state store still retains. Entries with earlier
+    /// timestamps have expired.
     pub(crate) fn horizon(&self) -> i64 {
         let retention = self.shape.kind.retention();
         retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
@@ -354,8 +361,8 @@ impl Store {
         Ok(of_key.filter_map(|(at, entry)| Some((window_of(&at)?.1, entry))).collect())
     }
 
-    /// Returns the entries with timestamps in `from..=to`, ordered by timestamp and then key.
-    /// Requires `StoreOptions::is_timed`.
+    /// Returns the state store's entries with timestamps in `from..=to`, ordered by timestamp and
+    /// then key. The store must have been created for scans by time (`StoreOptions::is_timed`).
     pub(crate) fn between(&mut self, from: i64, to: i64) -> Vec<(Raw, Entry)> {
         debug_assert!(self.shape.is_timed, "entries may have spilled to disk");
         let mut found = Vec::new();
@@ -397,7 +404,8 @@ impl Store {
         Ok(changes)
     }
 
-    /// Commits the changes and drops expired entries.
+    /// Commits the state store's changes, so that a rollback no longer undoes them, and drops
+    /// expired entries.
     pub(crate) fn commit(&mut self) {
         let mut changed = std::mem::take(&mut self.changed);
         for key in changed.drain(..) {
@@ -467,8 +475,8 @@ impl Store {
         self.bytes + self.run.bytes()
     }
 
-    /// Attaches the store to its on-disk keyspace and loads up to `bytes_max` of the snapshot into
-    /// memory.
+    /// Attaches the state store to its storage on disk, and loads up to `bytes_max` bytes of the
+    /// entries saved there into memory.
     pub(crate) fn open(
         &mut self,
         keyspace: Keyspace,
@@ -497,8 +505,8 @@ impl Store {
         Ok(())
     }
 
-    /// Takes the changes that are not on disk yet and marks them as saved. Call only right after a
-    /// commit.
+    /// Returns the state store's changes that are not on disk yet, for the caller to write, and
+    /// marks them as saved. Call only right after a commit.
     pub(crate) fn unsaved(
         &mut self,
         afterwards: AfterSave,

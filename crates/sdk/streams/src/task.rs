@@ -16,11 +16,13 @@ use std::time::Duration;
 /// durations to a larger timestamp could overflow.
 const TIMESTAMP_MAX: i64 = 253_402_300_799_999;
 
-/// The task state outside its stores that a rollback restores.
+/// A stream task's stream time and the due times of its periodic callbacks. A rollback restores
+/// these together with the state stores.
 #[derive(Clone, Debug)]
 struct Position {
     stream_time: i64,
-    /// The next due time of each punctuation. `None` until first scheduled.
+    /// The time at which each periodic processor callback (punctuation) is next due. An element is
+    /// `None` until its callback is first scheduled.
     due: Vec<Option<i64>>,
 }
 
@@ -66,7 +68,8 @@ impl Task {
         })
     }
 
-    /// Processes a record through the source nodes `readers`.
+    /// Processes one input record by passing it to the topology's source nodes whose indexes are in
+    /// `readers`.
     pub(crate) fn process(
         &mut self,
         readers: &[usize],
@@ -112,9 +115,9 @@ impl Task {
         Ok(())
     }
 
-    /// With `Updates::Last`, emits the table changes since the last commit. The stores are visited
-    /// in the order of their operators, so an emitted change affects only stores that are visited
-    /// later.
+    /// Forwards the table changes since the last commit to downstream operators, if tables emit
+    /// only at commits (`Updates::Last`). The state stores are handled in topology order, so a
+    /// forwarded change affects only stores that have yet to be handled.
     pub(crate) fn emit(&mut self) -> Result<(), StateError> {
         if !self.state.config.emits_on_commit {
             return Ok(());
@@ -152,14 +155,15 @@ impl Task {
         changes.collect()
     }
 
-    /// Commits the stores, the stream time and the punctuation schedule.
+    /// Makes the stream task's current state the one that a rollback returns to. This covers its
+    /// state stores, its stream time and the schedule of its periodic callbacks.
     pub(crate) fn commit(&mut self) {
         let stream_time = self.state.stream_time;
         self.committed = Position { stream_time, due: self.due.clone() };
         self.state.stores.iter_mut().for_each(Store::commit);
     }
 
-    /// Undoes everything since the last commit.
+    /// Returns the stream task to its state at the last commit.
     pub(crate) fn roll_back(&mut self) {
         self.state.written.clear();
         self.state.stores.iter_mut().for_each(Store::roll_back);

@@ -20,7 +20,8 @@ pub(crate) struct NodeId(pub(crate) usize);
 /// A topic that the topology reads or writes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Topic {
-    /// A user topic.
+    /// A topic that the user names in the topology, as opposed to an internal topic of the
+    /// application.
     External(String),
     /// An internal topic that moves records to the partitions of their new keys.
     Repartition(String),
@@ -53,7 +54,8 @@ pub(crate) struct Node {
     pub(crate) inputs: Vec<NodeId>,
 }
 
-/// Deserializes the task's current record and forwards it.
+/// The function of a source node: it deserializes the stream task's current input record and
+/// forwards it to the downstream operators.
 pub(crate) type Read = dyn Fn(&mut State) -> OperatorResult + Send + Sync;
 
 /// A source node, which reads a topic.
@@ -73,10 +75,13 @@ pub(crate) enum Log {
     Source,
 }
 
-/// Type-erased deserializers for a store's keys and values.
+/// Functions that decode a state store's keys and values, for code that does not know the store's
+/// Rust types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Types {
-    /// Whether a key and value deserialize to the store's types. Transient failures are errors.
+    /// A function that checks whether a serialized key and value can be deserialized as the state
+    /// store's types. It returns an error only for a temporary failure, such as an unreachable
+    /// Schema Registry.
     pub(crate) fit: fn(&[u8], &[u8]) -> Result<bool, BadData>,
     pub(crate) key: fn(&[u8]) -> Result<Value, BadData>,
     pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
@@ -122,7 +127,7 @@ fn no_window() -> BadData {
     BadData::new("it has no window")
 }
 
-/// Emits a store change to the downstream operators.
+/// A callback that forwards the change of one key in a state store to the downstream operators.
 pub(crate) type EmitChange = dyn Fn(&mut State, Changed) -> OperatorResult + Send + Sync;
 
 /// The definition of a state store and the operator that owns it.
@@ -179,7 +184,8 @@ pub(crate) struct Plan {
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) punctuations: Vec<Punctuation>,
-    /// Key TTLs in milliseconds, by store name.
+    /// The time to live of the keys in each state store that has one, in milliseconds, by store
+    /// name.
     pub(crate) lifetimes: BTreeMap<String, i64>,
     /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
@@ -241,7 +247,8 @@ impl Plan {
         }
     }
 
-    /// Applies TTLs and runs the checks that need the complete topology.
+    /// Completes the topology once all operators are added: applies the configured time to live to
+    /// each state store, and runs the validations that need the whole graph.
     pub(crate) fn finish(&mut self) {
         if self.readers.is_empty() {
             self.problems.push("it has no source: begin with `stream` or `table`".to_owned());

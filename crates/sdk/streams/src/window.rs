@@ -73,7 +73,8 @@ pub enum Windows {
         /// How long after a window's end late records are accepted.
         grace: Duration,
     },
-    /// One window for each distinct set of records that are at most `difference` apart.
+    /// Sliding time windows: there is one window for each distinct set of records whose timestamps
+    /// are at most `difference` apart.
     Sliding {
         /// The maximum time between two records in a window.
         difference: Duration,
@@ -95,15 +96,17 @@ pub struct Sessions {
 /// are close.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JoinWindows {
-    /// How much earlier than the left record the right one may be.
+    /// How much earlier than a record of the join's left stream a matching record of the right
+    /// stream may be.
     pub before: Duration,
-    /// How much later than the left record the right one may be.
+    /// How much later than a record of the join's left stream a matching record of the right stream
+    /// may be.
     pub after: Duration,
     /// How long after the join window late records are accepted.
     pub grace: Duration,
 }
 
-/// Tumbling or hopping windows, in milliseconds.
+/// The dimensions of tumbling or hopping time windows, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fixed {
     pub(crate) size: i64,

@@ -12,16 +12,17 @@ use std::time::Duration;
 /// The longest that a group commit round waits for expected appends before it syncs.
 const LINGER_MAX: Duration = Duration::from_millis(1);
 
-/// The maximum number of group commit rounds that start without waiting for expected appends, after
-/// such waits timed out.
+/// The upper limit of the linger backoff, in rounds of disk syncs (group commits). After a round
+/// has waited in vain for more appends, up to this many rounds start without waiting.
 const BACKOFF_MAX: u32 = 64;
 
 /// Limits outliers in the average duration of a group commit round: a measured duration is capped
 /// at twice the average plus this time.
 const SLACK: Duration = Duration::from_micros(30);
 
-/// Decides how long a group commit round waits for expected appends, from the average round
-/// duration and a backoff after waits that timed out.
+/// Decides how long a round of disk syncs (group commit) waits for more appends before it starts.
+/// The wait depends on the average duration of a round, and is skipped for a while after a wait has
+/// timed out.
 #[derive(Debug)]
 pub(super) struct Linger {
     /// The moving average of a group commit round's duration, from its first sync to its

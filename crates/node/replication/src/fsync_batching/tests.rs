@@ -131,7 +131,8 @@ async fn yield_once() {
     .await;
 }
 
-/// Pairs of a disk operation count and each partition's committed offset at that point.
+/// The checkpoints of a test run. Each is the number of disk operations so far, with every
+/// partition's committed offset at that moment.
 type Committed = Vec<(usize, Vec<i64>)>;
 
 /// Appends to `burst` partitions at a time while group commit rounds run, and occasionally waits

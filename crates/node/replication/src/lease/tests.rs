@@ -77,13 +77,14 @@ fn a_broker_that_begins_late_has_lost_nothing() {
 
 #[derive(Clone, Debug)]
 enum Event {
-    /// The broker runs for this many ticks.
+    /// A test event: the broker process runs normally for the given number of timer ticks.
     Run(u64),
-    /// The broker is paused for this many milliseconds.
+    /// A test event: the broker process is paused for the given number of milliseconds.
     Pause(u64),
-    /// Whether the controller can be reached.
+    /// A test event: the controller becomes reachable (`true`) or unreachable (`false`) for the
+    /// broker.
     Reach(bool),
-    /// The broker receives current metadata.
+    /// A test event: the broker receives up-to-date cluster metadata.
     Learn,
 }
 

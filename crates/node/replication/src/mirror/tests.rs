@@ -38,7 +38,8 @@ fn ask(source: &Partition, position: &MirrorPosition) -> Read {
     source.read(&request, Waiting::Allowed).unwrap()
 }
 
-/// Runs one fetch of a mirror, which truncates or appends. Returns the log end offset.
+/// Makes the `mirror` partition fetch once from `source`, and truncate or append as the response
+/// requires. Returns the mirror's log end offset.
 fn follow(mirror: &Arc<Partition>, source: &Partition) -> Offset {
     let position = mirror.mirror_position().expect("it leads a mirror");
     let read = ask(source, &position);

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 const CONSUMER: ReadFrom = ReadFrom::Consumer(IsolationLevel::ReadUncommitted);
 
-/// An operation on the partition.
+/// One operation that a randomized test of the cache of recent batches performs on a partition.
 #[derive(Clone, Debug)]
 enum Step {
     /// Append a single-record batch of this size.

@@ -9,8 +9,8 @@ fn ms(ms: u64) -> Monotonic {
     Duration::from_millis(ms)
 }
 
-/// Sends as much as allowed, in chunks of at most `piece` bytes. Returns (millisecond, bytes)
-/// pairs.
+/// Simulates replication under a quota of `limit` bytes per second, sending as much as allowed in
+/// chunks of at most `piece` bytes. Returns the time in milliseconds and the size of each transfer.
 fn copy(limit: u64, piece: u64, until_ms: u64) -> Vec<(u64, u64)> {
     let mut window = RateWindow::new(WINDOW);
     let (mut now_ms, mut passed) = (0, Vec::new());
@@ -86,7 +86,8 @@ fn partitions_are_throttled_by_name_or_all() {
 }
 
 proptest! {
-    /// The rate is within 10 % of the limit over 30 s, and over every 11 s window.
+    /// Checks that throttled replication stays within 10 % of its byte rate limit, both over 30 s
+    /// and over every 11 s window.
     #[test]
     fn a_limit_is_held_within_a_tenth(limit in 10_000_u64..1_000_000_000, piece in 1_u64..20_000_000) {
         let until_ms = 30_000;
@@ -104,7 +105,8 @@ proptest! {
         }
     }
 
-    /// The number of samples never exceeds the window size plus one.
+    /// Checks that a byte rate measurement never keeps more than the configured number of samples
+    /// plus one.
     #[test]
     fn memory_is_bounded(steps in prop::collection::vec((0_u64..5000, 0_u64..1_000_000), 1..200)) {
         let mut window = RateWindow::new(WINDOW);

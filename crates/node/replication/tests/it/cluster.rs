@@ -30,7 +30,7 @@ pub(crate) const LAG_MAX_MS: i64 = 30_000;
 pub(crate) struct World {
     pub(crate) brokers: Mutex<BTreeMap<i32, BrokerStatus>>,
     pub(crate) proposals: Mutex<Vec<(Arc<Partition>, Arc<IsrChange>)>>,
-    /// The leases of brokers that the test may pause.
+    /// The leadership lease of each broker whose process the test may pause, by broker ID.
     pub(crate) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Cluster {
     pub(crate) world: Arc<World>,
     pub(crate) brokers: BTreeMap<i32, Broker>,
     settings: Settings,
-    /// The number of broker epochs assigned so far.
+    /// The number of broker epochs that the test cluster has assigned so far.
     epochs: i64,
 }
 
@@ -246,7 +246,8 @@ impl Cluster {
         Some(self.ask_as(&leader.partition, id, epoch, asked))
     }
 
-    /// Like `ask`, with an explicit broker epoch.
+    /// Sends a follower's fetch to the leader and returns the response, like `ask`, but with a
+    /// broker epoch that the test chooses.
     pub(crate) fn ask_as(
         &self,
         leader: &Arc<Partition>,

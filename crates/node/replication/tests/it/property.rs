@@ -19,7 +19,8 @@ enum Step {
     Alter,
     LoseAlter,
     Shrink,
-    /// Elects an ISR member. The given broker misses the metadata update.
+    /// A test step that elects an ISR member as the leader. The broker whose ID is the second value
+    /// does not receive the metadata update, unless it is the new leader.
     Elect(u8, i32),
     /// All brokers receive the controller's current metadata for the partition.
     Tell,
@@ -42,7 +43,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The controller's registration of the partition.
+/// The simulated controller's metadata for the partition under test.
 struct Controller {
     leader: i32,
     leader_epoch: i32,

@@ -484,7 +484,8 @@ impl Runner {
         }
     }
 
-    /// Feeds an event to a broker's lease: a tick, a heartbeat response or complete metadata.
+    /// Runs the scenario command that reports an event to a broker's leadership lease: a timer
+    /// tick, a heartbeat response, or that the broker's metadata is up to date.
     fn notes(&mut self, command: &Given<'_>) {
         let now = self.cluster().simulation.clock().monotonic();
         let lease = Arc::clone(&self.cluster().world.leases.lock().unwrap()[&broker(command)]);

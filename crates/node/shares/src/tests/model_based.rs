@@ -74,7 +74,8 @@ struct Model {
     /// The member that believes it holds each offset, and until when.
     held: BTreeMap<Offset, (MemberId, Duration)>,
     deliveries: BTreeMap<Offset, i16>,
-    /// Acknowledgements that await a response, with their write tickets.
+    /// The acknowledgements that members have sent and that are not answered yet, each with the
+    /// state write that it waits for.
     said: Vec<(WriteTicket, Offset, AcknowledgeType)>,
     /// Offsets that must never be delivered again.
     confirmed: BTreeSet<Offset>,

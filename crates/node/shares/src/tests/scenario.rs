@@ -30,7 +30,8 @@ struct Runner {
     letters: Vec<DeadLetter>,
 }
 
-/// Parses `3` or `3-7`.
+/// Parses a single offset such as `3`, or an offset range such as `3-7`, into the first and last
+/// offset.
 fn range(text: &str) -> (i64, i64) {
     let number = |text: &str| text.parse().unwrap_or_else(|_| panic!("{text} is no offset"));
     match text.split_once('-') {
@@ -130,7 +131,8 @@ impl Runner {
         rules.has_dead_letters |= command.has("dead-letters");
     }
 
-    /// Fetches as the broker does, repeating while that makes progress.
+    /// Runs a scenario's share fetch as the broker would: reads and acquires records repeatedly
+    /// until that makes no more progress.
     fn fetch(&mut self, command: &Given<'_>) -> String {
         let member = MemberId::new(command.words[0]);
         let wanted = AcquireRequest {

@@ -21,7 +21,8 @@ use keld_wire::messages::{
 use keld_wire::{Message, Str};
 use std::collections::BTreeMap;
 
-/// DescribeCluster's endpoint type of controllers (KIP-919).
+/// The `endpoint_type` value with which a DescribeCluster request asks for the controllers instead
+/// of the brokers (KIP-919).
 const ENDPOINT_CONTROLLER: i8 = 2;
 
 /// A change of a feature's finalized level.
@@ -135,7 +136,8 @@ impl Admin {
         Ok(moved)
     }
 
-    /// The supported and finalized features, and the API versions, of a broker (any if `None`).
+    /// Returns the supported and finalized features and the API versions of the given broker, or of
+    /// any broker if `None` is given.
     pub async fn describe_features(
         &self,
         broker: Option<BrokerId>,

@@ -76,7 +76,8 @@ impl ConfigResource {
         Self { resource_type, name: name.into() }
     }
 
-    /// The broker that must serve the request, since a broker knows only its own configuration.
+    /// Returns the broker to which config requests for this resource must go, or `None` if any
+    /// broker can serve them. Only a broker itself knows its own configuration.
     fn broker(&self) -> Option<BrokerId> {
         match self.resource_type {
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => {
@@ -90,26 +91,28 @@ impl ConfigResource {
     }
 }
 
-/// A config's effective value and its source.
+/// One config of a topic, broker or other resource: its effective value, and the level at which
+/// that value is set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigEntry {
     /// The config name.
     pub name: String,
-    /// The value, or `None` if it is unset or sensitive.
+    /// The config's value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
     /// Whether the config cannot be changed at runtime.
     pub is_read_only: bool,
-    /// Whether the broker hides the value.
+    /// Whether the config is a secret, such as a password, whose value the broker does not return.
     pub is_sensitive: bool,
-    /// The value's source: 1 topic, 2 dynamic broker, 3 cluster-wide default, 4 static broker
-    /// config, 5 built-in default, 6 logger, 7 client metrics, 8 group, −1 unknown.
+    /// Where the config's value is set: 1 topic, 2 dynamic broker, 3 cluster-wide default, 4 static
+    /// broker config, 5 built-in default, 6 logger, 7 client metrics, 8 group, −1 unknown.
     pub source: i8,
     /// The value's type: 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9
     /// password, 0 unknown.
     pub config_type: i8,
     /// The config's description, if documentation was requested.
     pub documentation: Option<String>,
-    /// The config's values by source, in order of precedence, if synonyms were requested.
+    /// The values that the config has at each level (topic, broker, default and so on), in order of
+    /// precedence. Filled only if the request asked for synonyms.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
@@ -126,12 +129,15 @@ impl ConfigEntry {
     }
 }
 
-/// A config's value from one source. It applies if no source of higher precedence sets one.
+/// The value that a config has at one level, such as the topic, the broker or the default. It
+/// applies if no level of higher precedence sets the config.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigSynonym {
-    /// The name under which this source, such as the broker's config, sets the config.
+    /// The config's name at this level of precedence. For example, a topic config can have a
+    /// different name in the broker's configuration.
     pub name: String,
-    /// The value that this source, such as the broker's config, gives the config.
+    /// The config's value at this level of precedence, such as the topic, the broker or the
+    /// default.
     pub value: Option<String>,
     /// Where this config value is set, as a numeric code. [`ConfigEntry::source`] lists the codes.
     pub source: i8,
@@ -251,11 +257,11 @@ impl Admin {
         Ok(described)
     }
 
-    /// Reads the hidden broker config `name`, which a Keld broker returns only when it is requested
-    /// by name.
+    /// Reads the broker config `name`, one of the hidden configs that a Keld broker returns only
+    /// when they are requested by name.
     ///
-    /// Returns the value of each config entry in the response as one line, or an empty list if the
-    /// broker does not know `name`.
+    /// The broker responds with one config entry per line of text, and this method returns those
+    /// lines. The list is empty if the broker does not know `name`.
     pub async fn describe_lines(
         &self,
         broker: BrokerId,

@@ -48,7 +48,7 @@ pub struct GroupDescription {
     pub state: String,
     /// The protocol type: `consumer` for consumer groups.
     pub protocol_type: String,
-    /// The assignor that was chosen.
+    /// The name of the partition assignor that the group uses.
     pub protocol: String,
     /// The group coordinator.
     pub coordinator: BrokerId,
@@ -76,7 +76,8 @@ pub struct GroupMember {
     /// The member's assignment as encoded in the classic group protocol. Empty for other group
     /// types.
     pub assignment_bytes: Bytes,
-    /// Whether a rebalance is waiting for this member, if the broker reports that.
+    /// Whether the group's rebalance is waiting for this member. For a classic group, this is known
+    /// only if the broker reports it.
     pub is_awaited: bool,
 }
 
@@ -151,7 +152,8 @@ impl Admin {
         Ok(described)
     }
 
-    /// Describes a KIP-848 group. Returns `None` for other groups or if the broker lacks the API.
+    /// Describes a group that uses the KIP-848 consumer protocol. Returns `None` for other groups,
+    /// or if the broker does not support ConsumerGroupDescribe.
     async fn describe_consumer_group(
         &self,
         group: &GroupId,
@@ -464,7 +466,8 @@ pub(crate) fn commit_request(
     }
 }
 
-/// Fetches committed offsets; `stable` waits for open transactions to end.
+/// Fetches a group's committed offsets. If `stable` is set, waits for open transactions that
+/// contain offsets of the group to end.
 pub(crate) async fn fetch_offsets(
     admin: &Admin,
     group: &GroupId,

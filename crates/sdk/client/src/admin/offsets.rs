@@ -37,7 +37,8 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    /// Returns the timestamp that encodes this spec in a ListOffsets request.
+    /// Returns the `timestamp` value that asks for this offset in a ListOffsets request, such as −2
+    /// for the earliest offset.
     pub const fn timestamp(self) -> i64 {
         match self {
             Self::Earliest => -2,
@@ -54,7 +55,7 @@ impl OffsetSpec {
 /// The result of an offset lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ListedOffset {
-    /// The offset, or −1 if no record matches.
+    /// The offset that ListOffsets found, or −1 if no record matches the query.
     pub offset: Offset,
     /// The record's timestamp in Unix milliseconds, or −1.
     pub timestamp: i64,
@@ -172,8 +173,8 @@ impl Admin {
         Ok(deleted)
     }
 
-    /// Sends `call` to each partition's leader. Partitions whose leader has moved or is unknown are
-    /// retried after a metadata refresh.
+    /// Groups partitions by their leader and runs `call` to send a request to each leader.
+    /// Partitions whose leader has moved or is unknown are retried after a metadata refresh.
     pub(super) async fn at_leaders<W, T, F>(
         &self,
         wanted: &BTreeMap<TopicPartition, W>,

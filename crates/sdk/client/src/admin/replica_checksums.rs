@@ -26,10 +26,12 @@ pub struct StoredBatch {
     pub crc: u32,
 }
 
-/// A range of batches read from one replica.
+/// The offsets and checksums of consecutive record batches that were read from one replica of a
+/// partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaPart {
-    /// Complete batches, starting with the one that contains or follows the requested offset.
+    /// The last offset and checksum of each complete record batch that was read. The first batch
+    /// contains or follows the requested offset.
     pub batches: Vec<StoredBatch>,
     /// The replica's high watermark.
     pub high_watermark: Offset,

@@ -26,7 +26,7 @@ pub struct StreamsGroupDescription {
     pub topology_epoch: i32,
     /// The application's subtopologies.
     pub subtopologies: Vec<Subtopology>,
-    /// The members, one per stream thread.
+    /// The members of the streams group, one per stream thread of the application.
     pub members: Vec<StreamsGroupMember>,
 }
 

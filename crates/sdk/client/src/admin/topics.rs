@@ -36,7 +36,8 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// Specifies a topic with the broker's defaults.
+    /// Creates the specification of a new topic that uses the broker's default partition count,
+    /// replication factor and configs.
     pub fn new(name: TopicName) -> Self {
         Self {
             name,
@@ -62,7 +63,7 @@ impl NewTopic {
     }
 }
 
-/// The ID and size of a newly created topic.
+/// The ID, partition count and replication factor of a newly created topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatedTopic {
     /// The topic ID. Zero from older brokers.
@@ -121,7 +122,8 @@ pub struct PartitionDescription {
     pub offline: Vec<BrokerId>,
 }
 
-/// The page size of DescribeTopicPartitions, in partitions.
+/// The maximum number of partitions that the client requests in one DescribeTopicPartitions
+/// response.
 const DESCRIBE_PARTITIONS_MAX: i32 = 2_000;
 
 impl Admin {

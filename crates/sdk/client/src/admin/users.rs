@@ -24,7 +24,7 @@ pub type QuotaEntity = BTreeMap<String, Option<String>>;
 /// A filter on one entity type, for [`Admin::describe_client_quotas`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum QuotaMatch {
-    /// Matches the entity with this name.
+    /// Matches the quota entity, such as a user or a client ID, that has the given name.
     Name(String),
     /// Matches the default quota entity of the entity type, such as the default user.
     Default,
@@ -35,7 +35,7 @@ pub enum QuotaMatch {
 /// A change to a user's SCRAM credentials.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScramChange {
-    /// Creates or replaces a credential.
+    /// Creates or replaces the user's SCRAM credential for one mechanism.
     Set {
         /// The SCRAM mechanism's hash function.
         hash: ScramHash,
@@ -44,12 +44,14 @@ pub enum ScramChange {
         /// The password. The client salts and hashes it and never sends it in clear.
         password: String,
     },
-    /// Deletes the credential for this mechanism.
+    /// Deletes the user's SCRAM credential for the mechanism with the given hash function.
     Delete(ScramHash),
 }
 
 impl Admin {
-    /// Returns the quotas of the entities that match `wanted` and have no other entity types.
+    /// Returns the client quotas of the entities (users, client IDs or IP addresses) that match the
+    /// filter `wanted`. An entity is left out if it has an entity type that the filter does not
+    /// name.
     pub async fn describe_client_quotas(
         &self,
         wanted: &[(&str, QuotaMatch)],

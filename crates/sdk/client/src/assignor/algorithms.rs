@@ -44,8 +44,9 @@ pub(super) fn round_robin(members: &Members, counts: &BTreeMap<TopicName, i32>) 
     assignment
 }
 
-/// Keeps owned partitions in place and gives the rest to the least loaded members. Then moves
-/// partitions from the most to the least loaded member until no move improves the balance.
+/// Computes a sticky partition assignment. Members first keep the partitions that they own, and
+/// unowned partitions go to the members with the fewest. Partitions then move from the most to the
+/// least loaded member until no move improves the balance.
 pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let order = in_order(members);
     let owners = valid_owners(members);
@@ -83,9 +84,9 @@ pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> As
     assignment
 }
 
-/// Assigns the partitions that have the same index to one member, across all topics with the same
-/// subscribers. Members keep the indexes that they own up to an even share, and the remaining
-/// indexes go to the least loaded members.
+/// Computes an assignment in which one member gets partition N of all topics that have the same
+/// subscribers. Each member keeps the partition numbers that it already owns, up to an even share.
+/// The remaining numbers go to the least loaded members.
 pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let owners = valid_owners(members);
     let mut shared: BTreeMap<Vec<&str>, Vec<&TopicName>> = BTreeMap::new();
@@ -150,8 +151,8 @@ fn helpful_move(
     None
 }
 
-/// Maps each partition to its owner. The claim with the latest generation wins, and a tie leaves
-/// the partition unowned.
+/// Maps each partition to the group member that owns it. If several members claim a partition, the
+/// one with the latest group generation wins. A tie leaves the partition without an owner.
 pub(super) fn valid_owners(members: &Members) -> BTreeMap<TopicPartition, &str> {
     let mut claims: BTreeMap<TopicPartition, (i32, Option<&str>)> = BTreeMap::new();
     for (member, subscription) in members {
@@ -170,7 +171,8 @@ pub(super) fn valid_owners(members: &Members) -> BTreeMap<TopicPartition, &str> 
     claims.into_iter().filter_map(|(partition, (_, owner))| Some((partition, owner?))).collect()
 }
 
-/// Sorts static members first, by instance ID, and then the others by member ID.
+/// Returns the group's member IDs in assignment order: static members first, sorted by instance ID,
+/// then the others, sorted by member ID.
 fn in_order(members: &Members) -> Vec<&str> {
     let mut order: Vec<&str> = members.keys().map(String::as_str).collect();
     order.sort_by_key(|member| {

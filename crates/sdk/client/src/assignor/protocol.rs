@@ -10,8 +10,9 @@ use keld_wire::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolS
 use keld_wire::{Message, Str, decode_message, encode_message};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Encodes a subscription. Cooperative members repeat their generation in the user data for older
-/// leaders that lack the generation field.
+/// Encodes a member's subscription for a JoinGroup request. With a cooperative assignor, the group
+/// generation is also written to the user data, for older group leaders that do not know the
+/// generation field.
 pub(crate) fn write_subscription(subscription: &Subscription, cooperative: bool) -> Bytes {
     let mut owned: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     for partition in &subscription.owned {
@@ -36,7 +37,8 @@ pub(crate) fn write_subscription(subscription: &Subscription, cooperative: bool)
     versioned(&message)
 }
 
-/// Decodes a subscription. Newer versions only add fields, so they decode as the latest known one.
+/// Decodes a member's subscription from its JoinGroup metadata. An unknown, newer version is
+/// decoded as the latest known one, because new versions only add fields.
 pub(crate) fn read_subscription(
     blob: &Bytes,
     instance_id: Option<String>,
@@ -76,7 +78,8 @@ pub(crate) fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
     })
 }
 
-/// Decodes an assignment. Empty bytes are an empty assignment.
+/// Decodes the partitions that a SyncGroup response assigns to a member. Empty bytes mean no
+/// partitions.
 pub(crate) fn read_assignment(blob: &Bytes) -> Result<Vec<TopicPartition>, ApiError> {
     if blob.is_empty() {
         return Ok(Vec::new());

@@ -5,7 +5,8 @@ use keld_config::{ConnectionProtection, Properties, Secret};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Client properties by name. `Debug` hides the values.
+/// TLS or SASL client properties, such as `ssl.keystore.password`, by property name. `Debug` output
+/// hides the values.
 type Options = BTreeMap<&'static str, Secret>;
 
 /// TLS settings for [`ClientBuilder::tls`](crate::ClientBuilder::tls).

@@ -37,8 +37,8 @@ pub(super) fn check_id(option: &str, id: Option<&str>) -> Result<(), ClientError
     require(id.is_none_or(|id| !id.trim().is_empty()), &format!("`{option}` must not be empty"))
 }
 
-/// Checks the fetch limits. A fetch that may wait as long as `request_timeout` would always time
-/// out on an idle topic.
+/// Validates a consumer's fetch size and wait settings. The maximum wait must be shorter than
+/// `request_timeout`, or every fetch from an idle topic would time out.
 pub(super) fn check_fetch(
     (bytes_min, bytes_max): (i32, i32),
     wait_max: Duration,

@@ -35,7 +35,8 @@ pub(crate) struct Buffer {
     position: Offset,
     /// The offset after the last complete batch, where the next fetch starts.
     end: Offset,
-    /// The first decoding error. No records after it are returned.
+    /// The first error from decoding the fetched record batches. The buffer returns no records
+    /// after that point.
     failed: Option<ClientError>,
 }
 
@@ -69,7 +70,8 @@ impl Buffer {
         self.position
     }
 
-    /// The position after all buffered records are consumed.
+    /// Returns the offset that the consumer's position will have once all buffered records are
+    /// consumed.
     pub(crate) fn end(&self) -> Offset {
         self.end
     }

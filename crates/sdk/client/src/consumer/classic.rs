@@ -35,17 +35,19 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// In a JoinGroup protocol name, separates the assignor name from the optional tag
-/// (`ConsumerConfig::kin`) that all members of the group must share.
+/// The character between the assignor name and an optional tag in a JoinGroup protocol name. The
+/// tag (`ConsumerConfig::kin`) makes the group reject members that have a different tag.
 const TAG_SEPARATOR: char = ':';
 /// Added to the rebalance timeout to get the JoinGroup request timeout.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
-/// The result of a successful join.
+/// The result of successfully joining a classic consumer group, including the member's assigned
+/// partitions.
 #[derive(Debug)]
 pub(super) struct Joined {
     pub(super) assignment: Vec<TopicPartition>,
-    /// Partition counts of the group's topics, if this member leads it.
+    /// The partition count of each topic that the group subscribes to. `None` unless this member is
+    /// the group leader.
     pub(super) snapshot: Option<BTreeMap<TopicName, usize>>,
 }
 
@@ -71,7 +73,8 @@ struct Shared {
     /// join blocks the connection for the length of a rebalance.
     join_client: Client,
     membership: Mutex<Membership>,
-    /// Notified when the next poll must act on a membership change.
+    /// Notified when the consumer's group membership changes, so that `poll` wakes up and handles
+    /// the change.
     changed: Notify,
 }
 
@@ -111,7 +114,8 @@ impl Shared {
         timer::sleep(&*self.client.env().clock, pause).await;
     }
 
-    /// Marks the member as evicted. Other members may now own its partitions.
+    /// Records that the consumer was removed from its group. Other members may now own its
+    /// partitions.
     fn evict(&self, forget_member: bool) {
         let mut membership = self.membership();
         if forget_member {
@@ -193,7 +197,7 @@ impl ClassicMember {
         self.shared.membership().last_poll = now;
     }
 
-    /// Requests a rejoin at the next poll.
+    /// Makes the consumer rejoin its group at the next poll.
     pub(super) fn rejoin(&self) {
         self.shared.request_rejoin();
     }
@@ -207,7 +211,7 @@ impl ClassicMember {
         self.shared.membership().join_not_before
     }
 
-    /// Whether the member was evicted since the last call.
+    /// Returns whether the consumer was removed from its group since the last call.
     pub(super) fn take_lost(&self) -> bool {
         std::mem::take(&mut self.shared.membership().is_lost)
     }
@@ -219,7 +223,8 @@ impl ClassicMember {
         }
     }
 
-    /// Starts a join in a background task. [`event`](Self::event) returns its result.
+    /// Starts joining the consumer group in a background task. [`event`](Self::event) returns the
+    /// result.
     pub(super) fn start_join(
         &mut self,
         topics: BTreeSet<TopicName>,
@@ -254,7 +259,8 @@ impl ClassicMember {
         self.shared.client.env().spawn.spawn("group join", Box::pin(task));
     }
 
-    /// Waits until a join completes (`Some`) or the membership changes (`None`).
+    /// Waits for the next event of the consumer's group. Returns the result when an attempt to join
+    /// the group completes, or `None` when the membership changes in another way.
     pub(super) async fn event(&mut self) -> Option<Result<Joined, ClientError>> {
         let changed = self.shared.changed.notified();
         let Some(joining) = &mut self.joining else {
@@ -271,7 +277,8 @@ impl ClassicMember {
         }
     }
 
-    /// Reacts to the error code of a rejected commit.
+    /// Updates the consumer's group membership after the coordinator rejected an offset commit with
+    /// the error `code`.
     pub(super) fn commit_failed(&self, code: ErrorCode) {
         match code {
             ErrorCode::REBALANCE_IN_PROGRESS => self.shared.request_rejoin(),

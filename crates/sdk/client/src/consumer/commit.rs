@@ -9,12 +9,14 @@ use keld_wire::Str;
 use keld_wire::messages::OffsetCommitRequest;
 use std::collections::BTreeMap;
 
-/// The identity under which offsets are committed.
+/// Whether a consumer commits offsets as a member of its group or as a standalone consumer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Committer {
-    /// A group member, committing its assigned partitions.
+    /// The consumer commits offsets as a group member, for the partitions that the group assigned
+    /// to it.
     Member,
-    /// A consumer with manually assigned partitions. Allowed only while the group has no members.
+    /// The consumer commits offsets for manually assigned partitions, without being a group member.
+    /// The coordinator allows this only while the group has no members.
     Standalone,
 }
 
@@ -29,8 +31,9 @@ pub(super) fn not_a_member(id: &GroupId) -> ClientError {
     }
 }
 
-/// Commits `offsets`, with retries. Each attempt calls `identity` again, because a heartbeat may
-/// have advanced the member epoch. `on_error` receives the code of a rejected attempt.
+/// Commits `offsets` to the group coordinator, with retries. Each attempt calls `identity` for the
+/// current member ID and epoch, because a heartbeat may have advanced the epoch. `on_error` is
+/// called with the error code of each rejected attempt.
 pub(super) async fn commit(
     client: &Client,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,

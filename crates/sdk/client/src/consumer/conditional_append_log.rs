@@ -24,7 +24,8 @@ use std::time::Duration;
 const FETCH_BY_NAME_VERSION: i16 = 12;
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
-/// The size limit of one read, in bytes. A single larger batch is still returned.
+/// The default size limit of one Fetch from the partition, in bytes. A single larger batch is still
+/// returned.
 const READ_BYTES_MAX: i32 = 8 << 20;
 
 /// The ListOffsets timestamp that selects the high watermark.
@@ -42,11 +43,12 @@ pub struct SharedLog {
     reader: Client,
     writer: Client,
     partition: TopicPartition,
-    /// The size limit of one read, in bytes.
+    /// The size limit of one Fetch from the partition, in bytes.
     read_bytes_max: i32,
 }
 
-/// The result of [`SharedLog::read`].
+/// The records that one [`SharedLog::read`] returned from a partition, with the offset at which to
+/// continue.
 #[derive(Clone, Debug)]
 pub struct LogRead {
     /// The records from the requested offset. Empty if none arrived in time.
@@ -57,10 +59,12 @@ pub struct LogRead {
     pub high_watermark: Offset,
 }
 
-/// The result of reading whole record batches.
+/// Record batches that were read from a partition without being decoded, with the offset at which
+/// to continue.
 #[derive(Clone, Debug)]
 pub struct StoredBatches {
-    /// The batches as stored. The first may start before the requested offset.
+    /// The record batches as the broker stores them. The first may start before the requested
+    /// offset.
     pub batches: Vec<RecordBatch>,
     /// The offset for the next read, past any skipped batches.
     pub next: Offset,
@@ -75,7 +79,8 @@ struct Fetched {
     sifted: Option<SkippedRecords>,
 }
 
-/// The result of [`SharedLog::append`].
+/// Whether [`SharedLog::append`] wrote its records. It writes them only if the partition's log ends
+/// at the offset that the caller expects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Append {
     /// The records are committed, starting at the expected offset.
@@ -86,14 +91,16 @@ pub enum Append {
 }
 
 impl SharedLog {
-    /// Opens the partition with dedicated connections and a read limit of 8 MiB.
+    /// Creates a handle for reading and appending to `partition`. It opens its own connections, and
+    /// each read returns up to 8 MiB.
     pub fn new(client: &Client, partition: TopicPartition) -> Self {
         let (reader, writer) = (client.separate(), client.separate());
         Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
     }
 
-    /// Opens the partition on the connections of `client`, with a read limit in bytes. Use this
-    /// only for reads that do not wait, which would block the shared connections.
+    /// Creates a handle for reading and appending to `partition` that shares the connections of
+    /// `client`. Each read returns up to `read_bytes_max` bytes. Do not use it for reads that wait
+    /// for new records, because they would block the shared connections.
     pub fn sharing(client: &Client, partition: TopicPartition, read_bytes_max: i32) -> Self {
         Self { reader: client.clone(), writer: client.clone(), partition, read_bytes_max }
     }
@@ -139,8 +146,9 @@ impl SharedLog {
         Ok(self.sifted_batches(from, isolation, None).await?.0)
     }
 
-    /// Like [`stored_batches_for`](Self::stored_batches_for), but `sought` may give a filter for
-    /// the broker to apply and the offset at which filtering stops.
+    /// Reads whole record batches like [`stored_batches_for`](Self::stored_batches_for), optionally
+    /// filtered by the broker. `sought` holds the filter and the offset at which the broker stops
+    /// filtering.
     ///
     /// A Keld broker may skip batches that cannot match the filter, and report the records that it
     /// skipped. The returned batches may still contain no match.

@@ -14,7 +14,8 @@ pub enum OffsetReset {
     /// Start at the end of the log. The default.
     #[default]
     Latest,
-    /// Fail with [`ClientError::NoOffset`](crate::ClientError::NoOffset).
+    /// The consumer does not reset its position automatically, and fails with
+    /// [`ClientError::NoOffset`](crate::ClientError::NoOffset) instead.
     None,
 }
 

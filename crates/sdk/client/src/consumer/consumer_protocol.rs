@@ -27,8 +27,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-/// The heartbeat version of Kafka 4.0, with client-generated member IDs and regex subscriptions.
-/// Version 0 was a preview.
+/// The ConsumerGroupHeartbeat version that the client uses. It is that of Kafka 4.0, with
+/// client-generated member IDs and regex subscriptions. Version 0 was a preview.
 const HEARTBEAT_VERSION: i16 = 1;
 /// The member epoch that a heartbeat carries to leave the group.
 const LEAVE_EPOCH: i32 = -1;
@@ -62,10 +62,12 @@ struct Shared {
 struct State {
     member: MemberState,
     last_poll: Monotonic,
-    /// The error that ended the membership, until a poll returns it.
+    /// The error that ended the consumer's group membership. It is kept here until `poll` returns
+    /// it to the application.
     failure: Option<ClientError>,
-    /// Whether the consumer must still leave the group, because the coordinator may not know that
-    /// the membership was lost. A static member cannot rejoin before it has left.
+    /// Whether the consumer must still send a heartbeat that leaves the group. Set when the
+    /// consumer has lost its membership but the coordinator may not know that. A static member
+    /// cannot rejoin before it has left.
     must_leave: bool,
     is_running: bool,
     is_closed: bool,
@@ -155,13 +157,14 @@ impl Member {
         self.0.changed.notified().await;
     }
 
-    /// Returns the error that ended the membership, once.
+    /// Removes and returns the error that ended the consumer's group membership, if there is one.
     pub(super) fn take_failure(&self) -> Option<ClientError> {
         self.0.state().failure.take()
     }
 
-    /// Whether the consumer's group membership has ended since the last call. The consumer then
-    /// rejoins, unless `poll` has yet to return the error that ended the membership.
+    /// Returns whether the consumer has lost its group membership since the last call. If so, the
+    /// consumer now starts to rejoin the group. It does not rejoin while `poll` has yet to return
+    /// the error that ended the membership.
     pub(super) fn take_lost(&self) -> bool {
         let mut state = self.0.state();
         if state.failure.is_some() {
@@ -186,7 +189,8 @@ impl Member {
         self.0.state().member.to_assign()
     }
 
-    /// Acknowledges a revocation. The consumer must have stopped reading `revoked`.
+    /// Tells the coordinator, through the next heartbeat, that the consumer has given up the
+    /// partitions in `revoked`. The consumer must already have stopped reading them.
     pub(super) fn release(&self, revoked: impl Iterator<Item = TopicIdPartition>) {
         let mut state = self.0.state();
         revoked.for_each(|id| state.member.release(&id));
@@ -200,7 +204,8 @@ impl Member {
         self.0.state().member.hold(id, partition)
     }
 
-    /// Reacts to the error code of a rejected commit.
+    /// Updates the consumer's group membership after the coordinator rejected an offset commit with
+    /// the error `code`.
     pub(super) fn commit_failed(&self, code: ErrorCode) {
         if is_fenced(code) {
             self.0.lose(&mut self.0.state());
@@ -336,7 +341,9 @@ impl Shared {
         Ok(Duration::from_millis(interval_ms).min(self.until_poll_deadline(&state)))
     }
 
-    /// Handles a non-retriable error. A fenced member rejoins silently. Other errors go to `poll`.
+    /// Ends the consumer's group membership after a heartbeat failed with a non-retriable error. If
+    /// the coordinator fenced the member, the consumer rejoins without reporting it. Any other
+    /// error is returned from `poll`.
     fn end_membership(&self, error: ClientError) {
         let mut state = self.state();
         if state.member.epoch().is_some() && error.code().is_some_and(is_fenced) {

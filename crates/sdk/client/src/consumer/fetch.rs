@@ -28,14 +28,16 @@ use std::sync::{Mutex, PoisonError};
 /// The last version of Fetch that names topics; later ones use ids.
 const FETCH_BY_NAME_VERSION: i16 = 12;
 
-/// A broker connection, which carries at most one fetch at a time.
+/// Identifies one of the consumer's connections to a broker. Each connection has at most one Fetch
+/// request in flight.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct FetchSlot {
     broker: BrokerId,
     lane: Lane,
 }
 
-/// Selects one of the two fetch connections to a broker. Each connection responds in order.
+/// Selects one of the consumer's two fetch connections to a broker. There are two because a broker
+/// answers each connection's requests in order, so a waiting fetch delays later ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Lane {
     Primary,
@@ -96,7 +98,8 @@ impl Fetches {
         })
     }
 
-    /// Returns a free connection to `broker`. Only urgent fetches may use the secondary one.
+    /// Returns a connection to `broker` that has no fetch in flight, if there is one. The second of
+    /// the two connections to a broker is used only if `is_urgent` is set.
     fn slot(&self, broker: BrokerId, is_urgent: bool) -> Option<FetchSlot> {
         let is_free = |slot: &FetchSlot| !self.asked.contains_key(slot);
         let primary = Some(FetchSlot { broker, lane: Lane::Primary }).filter(is_free);
@@ -132,7 +135,7 @@ fn in_flight(
 }
 
 impl Consumer {
-    /// Starts fetches for the partitions that no in-flight fetch covers.
+    /// Sends Fetch requests for the assigned partitions that are not already being fetched.
     pub(super) fn start_fetches(&mut self) {
         let metadata = self.client.metadata();
         let mut by_leader: BTreeMap<BrokerId, Vec<(u64, TopicPartition, Offset)>> = BTreeMap::new();

@@ -16,8 +16,8 @@ impl Consumer {
         }
     }
 
-    /// Commits positions and only logs a failure, which at worst causes records to be consumed
-    /// again.
+    /// Commits the consumer's positions in the partitions that the predicate `of` selects. A
+    /// failure is only logged, because at worst it causes records to be consumed again.
     pub(super) async fn commit_best_effort(&self, of: impl Fn(&TopicPartition) -> bool) {
         let positions = self.positions(of);
         let Some(group) = self.group.as_ref().filter(|_| !positions.is_empty()) else { return };

@@ -70,8 +70,9 @@ impl Consumer {
         .map(drop)
     }
 
-    /// Commits and drops the partitions that are no longer in the coordinator's target assignment,
-    /// and only then acknowledges their revocation.
+    /// Gives up the partitions that the coordinator no longer assigns to this consumer. Commits
+    /// their offsets if auto-commit is on, and stops reading them, before it tells the coordinator
+    /// that they are revoked.
     async fn revoke(&mut self) {
         let revoked = self.member().map(Member::to_revoke).unwrap_or_default();
         if revoked.is_empty() {
@@ -99,8 +100,8 @@ impl Consumer {
         }
     }
 
-    /// Starts reading the new partitions in the coordinator's target assignment whose topic names
-    /// are known.
+    /// Starts reading the partitions that the coordinator has newly assigned to this consumer.
+    /// Skips a partition for now if its topic ID cannot be resolved to a name yet.
     fn assign_target(&mut self) {
         let Some(member) = self.member() else { return };
         let wanted = member.to_assign();

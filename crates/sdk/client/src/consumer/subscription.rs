@@ -109,14 +109,16 @@ impl Consumer {
         }
     }
 
-    /// Requests a rejoin of a classic group. A KIP-848 member reports changes in its heartbeats.
+    /// Makes the consumer rejoin its group if it uses the classic protocol. Does nothing with the
+    /// KIP-848 protocol, in which heartbeats report any changes.
     pub(super) fn rejoin(&self) {
         if let Some(group) = self.classic() {
             group.rejoin();
         }
     }
 
-    /// Starts a classic join if one is needed, after revoking partitions as the protocol requires.
+    /// Starts joining the consumer's classic group if a join or rejoin is needed. Before that,
+    /// revokes the partitions that the rebalance protocol requires it to give up.
     pub(super) async fn maintain_membership(&mut self) -> Result<(), ClientError> {
         if !self.is_subscribed() {
             return Ok(());
@@ -186,7 +188,8 @@ impl Consumer {
         }
     }
 
-    /// Applies the assignment from a completed join.
+    /// Applies the partition assignment that the consumer received when it joined its classic
+    /// group.
     pub(super) async fn apply_assignment(
         &mut self,
         joined: Result<Joined, ClientError>,

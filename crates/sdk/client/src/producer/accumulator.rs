@@ -82,15 +82,16 @@ pub(super) struct Accumulator {
     is_closed: bool,
 }
 
-/// The outcome of sending a batch.
+/// The result of one attempt to send a record batch in a Produce request.
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     /// The broker acknowledged the batch. Holds the first record's offset, and the broker's
     /// timestamp if it set one.
     Written { base_offset: Offset, log_append_time: Option<i64> },
-    /// The broker returned an error.
+    /// The broker rejected the batch with `error`. `record_errors` holds any messages about
+    /// individual records, by their index in the batch.
     Refused { error: ApiError, record_errors: BTreeMap<usize, String> },
-    /// No response was received.
+    /// The producer received no response to the Produce request that carried the batch.
     Lost(ClientError),
 }
 
@@ -128,7 +129,7 @@ fn is_sequence_error(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether an outcome requires a metadata refresh.
+/// Whether the producer must refresh its cluster metadata after the result of a Produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MetadataAction {
     Nothing,
@@ -156,8 +157,9 @@ impl Accumulator {
         }
     }
 
-    /// Selects the explicit partition, the key's partition, or a sticky partition that changes
-    /// after about one batch (KIP-794).
+    /// Chooses the partition for a record: the one that the record names, or else the one that its
+    /// key hashes to. Records with neither go to a sticky partition, which changes after about one
+    /// batch (KIP-794).
     pub(super) fn choose_partition(
         &mut self,
         topic: &TopicMetadata,
@@ -320,13 +322,14 @@ impl Accumulator {
         self.flush();
     }
 
-    /// Whether the accumulator is closed and all batches are complete.
+    /// Whether the producer has been closed and each of its batches has been acknowledged or has
+    /// failed.
     pub(super) fn is_finished(&self) -> bool {
         self.is_closed && self.incomplete.is_empty()
     }
 
-    /// Whether the sender must request a producer ID. A transactional producer gets its ID from the
-    /// transaction coordinator instead.
+    /// Whether the producer must request a producer ID with InitProducerId before it can send. A
+    /// transactional producer gets its ID from the transaction coordinator instead.
     pub(super) fn needs_identity(&self) -> bool {
         if self.transaction.is_some() {
             return false;
@@ -340,7 +343,8 @@ impl Accumulator {
         self.queues.get(partition).and_then(|queue| queue.identity)
     }
 
-    /// Installs a new producer ID. Partitions that lost the old one restart at sequence 0.
+    /// Sets the producer's new ID and epoch. Partitions that could no longer use the old ID switch
+    /// to the new one and restart at sequence number 0.
     pub(super) fn set_identity(&mut self, identity: ProducerIdentity) {
         self.identity = Some(identity);
         for (partition, queue) in &mut self.queues {
@@ -405,7 +409,8 @@ impl Accumulator {
         }
     }
 
-    /// The partitions with a batch that may be sent now, starting after the last one served.
+    /// Returns the partitions that have a batch ready to send. For fairness, the list starts after
+    /// the partition whose batch was sent last.
     pub(super) fn ready(&mut self, now: Monotonic) -> Vec<TopicPartition> {
         if self.idempotence && self.identity.is_none() {
             return Vec::new();
@@ -443,7 +448,8 @@ impl Accumulator {
         ready
     }
 
-    /// The earliest linger, retry or delivery deadline.
+    /// Returns the next time at which a queued batch needs attention: its `linger.ms` ends, its
+    /// retry backoff ends or its delivery times out.
     pub(super) fn next_deadline(&self) -> Option<Monotonic> {
         self.queues
             .values()
@@ -608,7 +614,7 @@ impl Queue {
         self.is_holding = !self.in_flight.is_empty();
     }
 
-    /// Inserts a batch at its position in send order.
+    /// Returns a batch to its partition's queue, at its original position in the send order.
     fn put_back(&mut self, batch: Batch) {
         let place = self.closed.partition_point(|other| other.order() < batch.order());
         self.closed.insert(place, batch);

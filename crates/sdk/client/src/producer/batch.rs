@@ -20,8 +20,8 @@ pub(super) struct OpenBatch {
     pub(super) core: BatchCore,
 }
 
-/// The IDs of the producer's batches that are neither acknowledged nor failed. Each ID has a count,
-/// because the halves of a split batch share an ID.
+/// The IDs of the producer's batches that are neither acknowledged nor failed. Each ID maps to the
+/// number of such batches, because the halves of a split batch share an ID.
 #[derive(Debug, Default)]
 pub(super) struct Incomplete(BTreeMap<u64, usize>);
 
@@ -48,7 +48,8 @@ impl Incomplete {
     }
 }
 
-/// The bookkeeping shared by open and closed batches.
+/// The state that a producer batch has both while it still accepts records and after it has been
+/// closed for sending.
 #[derive(Debug)]
 pub(super) struct BatchCore {
     pub(super) id: u64,
@@ -101,7 +102,7 @@ fn with_producer(header: &BatchHeader, identity: ProducerIdentity, sequence: i32
 }
 
 impl Batch {
-    /// The number of records.
+    /// The number of records in the batch.
     pub(super) fn count(&self) -> i32 {
         match &self.bytes {
             BatchBytes::Records(builder) => builder.record_count(),
@@ -110,7 +111,8 @@ impl Batch {
         }
     }
 
-    /// The key that orders a partition's batches, including the halves of a split batch.
+    /// Returns the sort key that gives the batch's position in its partition's send order. The two
+    /// halves of a split batch get different keys.
     pub(super) fn order(&self) -> (u64, usize) {
         (self.core.id, self.core.promise.first())
     }
@@ -119,7 +121,8 @@ impl Batch {
         self.attempts
     }
 
-    /// Returns the bytes to send. The records are compressed on the first call.
+    /// Encodes the record batch for a Produce request. The records are compressed on the first
+    /// call.
     pub(super) fn encode(
         &mut self,
         identity: Option<ProducerIdentity>,
@@ -202,13 +205,14 @@ impl Batch {
         self.fail_with(&error);
     }
 
-    /// Fails the records with `error` unchanged.
+    /// Fails the delivery of every record in the batch with exactly `error`.
     pub(super) fn fail_with(self, error: &ClientError) {
         let (error, record_errors) = (error.clone(), BTreeMap::new());
         self.core.promise.keep(DeliveryResult::Failed { error, record_errors });
     }
 
-    /// Fails the records, using the broker's per-record messages where it sent any.
+    /// Fails the delivery of every record in the batch. A record's error includes the broker's
+    /// message about that record, if the broker sent one.
     pub(super) fn fail_records(
         self,
         partition: &TopicPartition,

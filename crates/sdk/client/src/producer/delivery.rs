@@ -21,8 +21,9 @@ pub struct Delivery {
     /// The record's index in its batch.
     place: usize,
     timestamp: i64,
-    /// Where this future's waker is registered: the number of results that the batch had at that
-    /// time, and the waker's index in the batch's waker list.
+    /// Locates this future's waker in the batch's list of wakers, once it is registered. The first
+    /// number is how many results the batch had at registration, and the second is the index in the
+    /// list.
     waits: Option<(usize, usize)>,
 }
 
@@ -48,7 +49,7 @@ impl Future for Delivery {
     }
 }
 
-/// The result for a range of records.
+/// Whether consecutive records of a producer batch were written or failed.
 #[derive(Debug)]
 pub(super) enum DeliveryResult {
     /// The records were written starting at `base_offset`. `log_append_time` is the broker's
@@ -86,7 +87,8 @@ impl DeliveryResult {
     }
 }
 
-/// The results for a batch's records. A split batch completes in several ranges.
+/// The delivery results of a producer batch, shared with the `Delivery` futures of its records. A
+/// batch that was split has one result for each part.
 #[derive(Debug, Default)]
 struct BatchResults(Mutex<State>);
 
@@ -103,7 +105,8 @@ impl BatchResults {
     }
 }
 
-/// Completes the `Delivery` futures of a range of records. If dropped, fails them with `Closed`.
+/// The sending side of the `Delivery` futures of consecutive records in a batch. If it is dropped
+/// without a result, those futures fail with `ClientError::Closed`.
 #[derive(Debug, Default)]
 pub(super) struct Promise {
     results: Arc<BatchResults>,
@@ -111,7 +114,8 @@ pub(super) struct Promise {
 }
 
 impl Promise {
-    /// Adds a record and returns its future.
+    /// Registers one more record of the batch, and returns the future that reports the record's
+    /// delivery.
     pub(super) fn add(&mut self, timestamp: i64) -> Delivery {
         let place = self.records.end;
         self.records.end += 1;
@@ -123,12 +127,14 @@ impl Promise {
         self.records.len()
     }
 
-    /// The index of this promise's first record in the original batch, before any split.
+    /// Returns the index, in the original unsplit batch, of the first record whose delivery this
+    /// promise reports.
     pub(super) fn first(&self) -> usize {
         self.records.start
     }
 
-    /// Keeps the first `count` records and returns the promise for the rest.
+    /// Splits this promise when its batch is split. `self` goes on to report the delivery of the
+    /// first `count` records, and the returned promise reports the rest.
     pub(super) fn split_off(&mut self, count: usize) -> Self {
         let middle = self.records.end.min(self.records.start + count);
         let rest = middle..self.records.end;

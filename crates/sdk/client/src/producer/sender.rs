@@ -37,7 +37,8 @@ struct CompletedRequest {
     answer: Result<Option<ProduceResponse>, ClientError>,
 }
 
-/// Runs until the producer is closed and everything is written or has failed.
+/// Runs the producer's background task, which sends the batches. Ends when the producer is closed
+/// and every record has been written or has failed.
 pub(super) async fn run(shared: Arc<Shared>) {
     let client = shared.client.clone();
     let mut sender = Sender {
@@ -109,8 +110,9 @@ impl Sender {
         self.shared.client.env().clock.monotonic()
     }
 
-    /// Returns when the producer's sender task must next wake up. `is_held_up` means that batches
-    /// wait for a leader or a producer ID, which no in-flight response will provide.
+    /// Returns when the producer's sender task must next wake up. Pass `is_held_up` if batches are
+    /// waiting for a partition leader or a producer ID, because no Produce response will wake the
+    /// task for those.
     fn next_deadline(&self, is_held_up: bool) -> Option<Monotonic> {
         let next = self.shared.accumulator().next_deadline();
         // A past deadline means that a batch is waiting for a response or for metadata.
@@ -156,8 +158,9 @@ impl Sender {
         }
     }
 
-    /// Sends ready batches to leaders below the in-flight limit. Returns the topics without a
-    /// leader.
+    /// Sends the batches that are ready to their partition leaders, skipping brokers that already
+    /// have the maximum number of requests in flight. Returns the topics in which a partition has
+    /// no known leader.
     fn send_ready(&mut self) -> BTreeSet<TopicName> {
         let mut leaderless = BTreeSet::new();
         loop {

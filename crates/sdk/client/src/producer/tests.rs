@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::sync::LazyLock;
 use std::task::Context;
 
-/// The buffer memory of all test records. They must share one semaphore, as in a producer, because
-/// a batch merges its records' permits.
+/// The semaphore that stands in for the producer's `buffer.memory` in these tests. All records must
+/// share one semaphore, as in a producer, because a batch merges its records' permits.
 static MEMORY: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(100_000)));
 
 fn topic(leaders: &[Option<i32>]) -> TopicMetadata {

@@ -17,8 +17,8 @@ const FINAL_EPOCH: i32 = -1;
 /// The acknowledge type for an offset that has no record.
 const GAP: i8 = 0;
 
-/// The acknowledgements that have not been sent yet, as the protocol code of the acknowledge type
-/// by partition and offset.
+/// A share consumer's acknowledgements that have not been sent yet. Maps each partition and offset
+/// to the protocol code of its acknowledge type, such as accept or release.
 type PendingAcks = BTreeMap<TopicIdPartition, BTreeMap<Offset, i8>>;
 
 /// Consecutive offsets with the same acknowledge type: first offset, last offset, type.
@@ -31,7 +31,7 @@ pub(super) struct Session {
     pub(super) is_busy: bool,
     /// The earliest time for the next request, after a failure.
     pub(super) retry_at: Option<Monotonic>,
-    /// The partitions that the session should contain.
+    /// The partitions that the consumer wants to fetch in this share session.
     pub(super) wanted: BTreeSet<TopicIdPartition>,
     /// The partitions that the broker currently has registered in this share session.
     registered: BTreeSet<TopicIdPartition>,
@@ -51,7 +51,8 @@ impl Session {
         self.pending_acks.entry(place).or_default().insert(offset, kind.id());
     }
 
-    /// Queues a gap acknowledgement for an offset that has no record.
+    /// Queues an acknowledgement of type "gap", which tells the broker that an acquired offset has
+    /// no record.
     pub(super) fn queue_gap(&mut self, place: TopicIdPartition, offset: Offset) {
         self.pending_acks.entry(place).or_default().insert(offset, GAP);
     }
@@ -65,7 +66,8 @@ impl Session {
         !self.sent.is_empty()
     }
 
-    /// Whether a lock renewal is pending. Renewals need a separate ShareAcknowledge request.
+    /// Whether an unsent acknowledgement renews a record's acquisition lock. Renewals cannot be
+    /// sent with a ShareFetch and need a separate ShareAcknowledge request.
     pub(super) fn renews(&self) -> bool {
         self.pending_acks
             .values()
@@ -78,8 +80,8 @@ impl Session {
         self.epoch != INITIAL_EPOCH
     }
 
-    /// Resets a lost session, whose records the broker has released. Returns the partitions whose
-    /// acknowledgements were lost.
+    /// Starts over after the broker has lost the share session and released its records. Returns
+    /// the partitions whose acknowledgements were lost with it.
     pub(super) fn reset(&mut self) -> Vec<TopicIdPartition> {
         self.epoch = INITIAL_EPOCH;
         self.registered.clear();

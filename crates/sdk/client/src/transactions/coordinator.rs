@@ -41,7 +41,8 @@ const OFFSETS_BY_NAME_VERSION: i16 = 5;
 /// takes only milliseconds. The backoff doubles up to `retry.backoff.max.ms`.
 const CONCURRENT_TRANSACTIONS_BACKOFF: Duration = Duration::from_millis(20);
 
-/// Sends the coordinator requests of one transactional ID.
+/// Sends a transactional producer's requests, such as InitProducerId and EndTxn, to its transaction
+/// coordinator.
 #[derive(Debug)]
 pub(super) struct Coordinator {
     client: Client,
@@ -54,7 +55,8 @@ impl Coordinator {
         Self { client: client.separate(), id, transaction_timeout }
     }
 
-    /// How partitions are added to the next transaction.
+    /// Returns whether the producer must add partitions to its next transaction with
+    /// AddPartitionsToTxn, or the brokers add them implicitly at the first write.
     pub(super) fn registration(&self) -> PartitionRegistration {
         if self.client.transaction_version() >= IMPLICIT_REGISTRATION_LEVEL {
             PartitionRegistration::Implicit
@@ -63,9 +65,9 @@ impl Coordinator {
         }
     }
 
-    /// Sends InitProducerId. If `known`, the current producer ID and epoch, is `None`, this fences
-    /// other producers with the transactional ID. Otherwise the current producer gets its next
-    /// epoch (KIP-360).
+    /// Requests a producer ID and epoch with InitProducerId. `known` is the producer's current ID
+    /// and epoch, if it has them, and the producer then gets its next epoch (KIP-360). If `known`
+    /// is `None`, the request fences other producers with the same transactional ID.
     pub(super) async fn init_producer_id(
         &self,
         known: Option<ProducerIdentity>,

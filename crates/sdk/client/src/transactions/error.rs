@@ -41,7 +41,8 @@ impl TransactionError {
         matches!(self, Self::Fenced(_) | Self::Fatal(_))
     }
 
-    /// Classifies an error from creating the producer.
+    /// Converts an error from creating a transactional producer into the matching
+    /// `TransactionError`.
     pub(super) fn of_start(error: ClientError) -> Self {
         match error {
             ClientError::Misuse(what) => Self::Misuse(what),
@@ -49,7 +50,8 @@ impl TransactionError {
         }
     }
 
-    /// Classifies an error from a coordinator request.
+    /// Converts the error of a request to the transaction coordinator into the matching
+    /// `TransactionError`.
     pub(super) fn of_coordinator(error: ClientError) -> Self {
         match error.code() {
             // Coordinators before Kafka 2.8 return `INVALID_PRODUCER_EPOCH`.
@@ -73,8 +75,9 @@ impl TransactionError {
         }
     }
 
-    /// Classifies a delivery failure. A leader's `INVALID_PRODUCER_EPOCH` is only abortable: the
-    /// coordinator decides whether the producer is fenced when it handles the abort.
+    /// Converts a record's delivery failure into the matching `TransactionError`.
+    /// `INVALID_PRODUCER_EPOCH` from a partition leader only requires an abort. The coordinator
+    /// decides whether the producer is fenced when it handles that abort.
     pub(super) fn of_record(error: ClientError) -> Self {
         match error.code() {
             Some(ErrorCode::PRODUCER_FENCED) => Self::Fenced(error),

@@ -9,7 +9,8 @@ use std::fmt::{Debug, Display};
 use std::process::Command;
 use std::time::Duration;
 
-/// A builder whose address is never contacted.
+/// Returns a client builder for tests that only validate settings and never connect to its
+/// bootstrap address.
 fn offline() -> ClientBuilder {
     Client::builder("127.0.0.1:1")
 }

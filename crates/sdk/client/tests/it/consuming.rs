@@ -15,7 +15,8 @@ fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new("t"), PartitionIndex::new(partition))
 }
 
-/// A broker with `count` records in each of two partitions, three in a batch.
+/// Sets up a simulation with a fake broker that has `count` records in each of two partitions, in
+/// batches of three.
 fn world(seed: u64, count: i64) -> (Simulation, FakeBroker, Process, Process) {
     let mut simulation = Simulation::new(seed);
     let (broker, process) = FakeBroker::start(&mut simulation, 2);
@@ -279,7 +280,8 @@ fn a_busy_partition_is_read_as_fast_beside_a_quiet_one() {
     assert!(beside < alone * 2, "{beside:?} instead of {alone:?}");
 }
 
-/// The time until a resumed or repositioned partition is read while the broker holds another fetch.
+/// Measures how long the consumer takes to read a partition after `wanted_anew` resumes it or seeks
+/// in it, while the broker is delaying an earlier fetch.
 fn time_behind_a_held_fetch(wanted_anew: fn(&mut Consumer) -> Result<(), ClientError>) -> Duration {
     let (simulation, broker, _server, process) = world(9, 30);
     let env = process.env().clone();

@@ -46,7 +46,8 @@ fn examples_create_produce_copy_and_consume() {
     );
 }
 
-/// Cargo lets examples use every dependency of the crate, but a user has only the two documented.
+/// Checks that the examples use only this crate and Tokio. Cargo lets examples use every dependency
+/// of the crate, but a user who copies one has only those two.
 #[test]
 fn examples_need_only_this_crate_and_tokio() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -45,11 +45,12 @@ pub(crate) const PORT: u16 = 9092;
 /// A fault injected into one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// Writes nothing and returns this error for every partition.
+    /// The fake broker writes nothing and returns the given error for every partition of the
+    /// request.
     Refuse(ErrorCode),
-    /// Writes everything, then closes the connection.
+    /// The fake broker applies the request's writes, then closes the connection without responding.
     WriteAndCut,
-    /// Writes nothing and closes the connection.
+    /// The fake broker writes nothing and closes the connection without responding.
     Cut,
     /// Delays the request, then handles it normally.
     Delay(Duration),
@@ -57,21 +58,22 @@ pub(crate) enum Fault {
 
 #[derive(Default, Debug)]
 pub(crate) struct State {
-    /// Partitions of each topic, each with its batches.
+    /// The fake broker's log of each partition, by topic name and partition index.
     pub(crate) logs: BTreeMap<(String, i32), Log>,
     pub(crate) partitions: i32,
-    /// No partition has a leader.
+    /// Whether the fake broker reports every partition as having no leader.
     pub(crate) is_leaderless: bool,
     pub(crate) faults: VecDeque<Fault>,
     /// The size in bytes above which the fake broker refuses a produced batch. `None` means no
     /// limit.
     pub(crate) batch_bytes_max: Option<usize>,
     pub(crate) committed: BTreeMap<(String, i32), i64>,
-    /// Error codes for the next heartbeats.
+    /// The error codes with which the fake broker answers the next group heartbeats, in order.
     pub(crate) heartbeats: VecDeque<ErrorCode>,
-    /// Error codes for the next joins of known members.
+    /// The error codes with which the fake broker answers the next JoinGroup requests of known
+    /// members, in order.
     pub(crate) join_refusals: VecDeque<ErrorCode>,
-    /// How long a fetch that finds nothing is held.
+    /// How long the fake broker delays its response to a fetch that finds no records.
     pub(crate) fetch_hold: Duration,
     /// The newest ApiVersions version that the fake broker supports.
     pub(crate) api_versions_max: i16,
@@ -423,7 +425,8 @@ impl FakeBroker {
         ProduceResponse { responses, ..ProduceResponse::default() }
     }
 
-    /// Returns the response and whether it is empty.
+    /// Handles a Fetch request in the fake broker. Returns the response, and whether it contains no
+    /// records.
     fn fetch(&self, request: &FetchRequest) -> (FetchResponse, bool) {
         let mut state = self.state();
         let mut is_empty = true;

@@ -33,7 +33,8 @@ pub(super) async fn ends(
     listed.into_iter().map(end).collect()
 }
 
-/// Removes from `ends` the partitions that are empty or that `reader` has read to the end.
+/// Removes from `ends`, a map of partitions to their end offsets, each partition that is empty or
+/// that `reader` has read to its end.
 pub(super) fn keep_unread(ends: &mut BTreeMap<TopicPartition, Offset>, reader: &Consumer) {
     let positions = reader.next_offsets();
     ends.retain(|partition, end| {

@@ -85,7 +85,8 @@ fn types(router: &QueryRouter, kept: QueryTarget) -> Types {
     }
 }
 
-/// Serializes a key from a URL, parsing it as a string or else as JSON.
+/// Converts a state store key given as text in a query URL to the key's serialized bytes. The text
+/// is tried as a plain string first, then as JSON.
 fn key_of(types: Types, text: &str) -> Result<Vec<u8>, BadData> {
     let as_text = (types.of_key)(&Value::from(text));
     as_text.or_else(|reason| match serde_json::from_str(text) {
@@ -141,8 +142,8 @@ async fn range(
     Ok(Json(rows(types, found)?))
 }
 
-/// Serves an HTTP query from another application instance on the state store of a task that runs in
-/// this process.
+/// Handles an HTTP request in which another instance of the application queries a state store of
+/// one of this process's stream tasks.
 async fn task(
     State(router): State<QueryRouter>,
     Path((store, partition)): Path<(usize, i32)>,

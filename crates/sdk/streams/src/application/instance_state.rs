@@ -14,14 +14,14 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 /// The maximum number of processes that can share a state directory.
 const PROCESSES_MAX: usize = 1_000;
 
-/// An interactive query on one task's store.
+/// A request to read keys from a state store of one stream task (an interactive query).
 #[derive(Debug)]
 pub(super) struct StateQuery {
     pub(super) task: TaskId,
     pub(super) store: StoreId,
     pub(super) wanted: KeySelection,
-    /// The channel for the query's result rows. Carries `None` if the task is not assigned to this
-    /// thread or is still restoring.
+    /// The channel on which the worker thread sends the query's result rows. It sends `None` if the
+    /// queried stream task is not assigned to the thread or is still restoring its state.
     pub(super) answer: oneshot::Sender<Option<Vec<QueryRow>>>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct StateQuery {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum KeySelection {
     Key(Vec<u8>),
-    /// The keys in a range whose bounds are both inclusive.
+    /// The query selects the state store's keys within a range. Both bounds are inclusive.
     Range {
         from: Vec<u8>,
         to: Vec<u8>,
@@ -58,7 +58,7 @@ pub(super) struct QueryRow {
     pub(super) value: Raw,
 }
 
-/// A worker thread's queue of pending queries, with its wakeup.
+/// The state store queries that wait for one worker thread, with the signal that wakes the thread.
 #[derive(Debug, Default)]
 struct QueryInbox {
     wakeup: Notify,
@@ -69,7 +69,8 @@ struct QueryInbox {
 /// one could overwrite new values with old ones.
 pub(super) type RestorePermit = Arc<OwnedSemaphorePermit>;
 
-/// A background write of store changes. It completes even if this handle is dropped.
+/// A handle to a background write of a state store's changes to disk. The write completes even if
+/// this handle is dropped.
 #[derive(Debug)]
 pub(super) struct PendingSave {
     freed: oneshot::Receiver<()>,
@@ -84,7 +85,7 @@ impl PendingSave {
         (&mut self.freed).await.ok();
     }
 
-    /// Waits until the changes are on disk.
+    /// Waits until the background write of the state store's changes is complete and on disk.
     pub(super) async fn done(self) -> Result<(), DiskError> {
         self.done.await.unwrap_or_else(|_| Err(DiskError::panicked()))
     }
@@ -99,7 +100,8 @@ pub(super) struct Process {
     pub(super) settings: Settings,
     pub(super) layout: Layout,
     pub(super) globals: Arc<Globals>,
-    /// Whether the global tables have caught up.
+    /// Whether the global tables, which every process holds in full, have been loaded up to the end
+    /// of their topics.
     pub(super) are_globals_loaded: watch::Sender<bool>,
     /// The on-disk state database, if a state directory is configured.
     pub(super) state_db: Option<StateDb>,
@@ -112,7 +114,7 @@ pub(super) struct Process {
     /// The number of records that each operator of the topology has forwarded.
     steps: Mutex<Vec<u64>>,
     inboxes: Vec<QueryInbox>,
-    /// The thread that owns each task.
+    /// The index of the worker thread that runs each stream task.
     owners: Mutex<BTreeMap<TaskId, usize>>,
     /// For each task, the semaphore that issues its single [`RestorePermit`], so that only one
     /// restore of the task runs at a time.
@@ -172,8 +174,8 @@ impl Process {
         self.inboxes.iter().for_each(|inbox| inbox.wakeup.notify_one());
     }
 
-    /// Adds a task's read, late and dead-lettered records since `before` to the process totals.
-    /// `now` holds the task's current counts.
+    /// Adds a stream task's new counts of read, late and dead-lettered records to the totals of the
+    /// process. The amount added is the difference between the task's counts `now` and `before`.
     pub(super) fn count(&self, before: Counts, now: Counts) {
         let mut all = lock(&self.counts);
         all.read += now.read - before.read;
@@ -211,7 +213,8 @@ impl Process {
         lock(&self.reports).values().map(|report| report.state_bytes).sum()
     }
 
-    /// The name of the on-disk keyspace of a task's store.
+    /// Returns the name under which a stream task's state store is kept in the on-disk state
+    /// database.
     pub(super) fn keyspace_name(&self, store: StoreId, task: TaskId) -> String {
         format!("{}-{}", self.layout.plan.stores[store.0].name, task.partition)
     }
@@ -242,13 +245,14 @@ impl Process {
         self.settings.memory_bytes / 4 * 3 / self.inboxes.len()
     }
 
-    /// The memory budget of one restoring task, assuming that all stateful tasks run in this
-    /// process.
+    /// Returns the memory in bytes that one stream task may use while it restores its state. The
+    /// budget is divided as if all stateful tasks ran in this process.
     pub(super) fn bytes_per_task(&self) -> usize {
         self.settings.memory_bytes / 4 * 3 / self.layout.stateful_tasks().max(1)
     }
 
-    /// Waits until `thread` has a query to serve or must stop.
+    /// Waits until the worker thread with index `thread` has a state store query to serve or must
+    /// stop.
     pub(super) async fn call(&self, thread: usize) {
         self.inboxes[thread].wakeup.notified().await;
     }
@@ -257,7 +261,8 @@ impl Process {
         std::mem::take(&mut *lock(&self.inboxes[thread].questions))
     }
 
-    /// Queues a query for the thread that owns its task. Drops it if no thread does.
+    /// Queues a state store query for the worker thread that runs the queried stream task. Drops
+    /// the query if no thread runs that task.
     pub(super) fn ask(&self, question: StateQuery) {
         let home = lock(&self.owners).get(&question.task).copied();
         if let Some(inbox) = home.and_then(|thread| self.inboxes.get(thread)) {
@@ -273,8 +278,9 @@ impl Process {
         owners.extend(tasks.map(|task| (task, thread)));
     }
 
-    /// Returns the exclusive permit to restore `task`, after waiting until no other restore of the
-    /// task, or disk write started by one, is running in this process.
+    /// Returns the exclusive permit to restore the state of the stream task `task`. Waits until
+    /// this process has finished any other restore of the task, including that restore's disk
+    /// writes.
     pub(super) async fn claim(&self, task: TaskId) -> RestorePermit {
         let one = || Arc::new(Semaphore::new(1));
         let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
@@ -305,7 +311,8 @@ impl Process {
     }
 }
 
-/// Opens the first numbered state directory that no other process has locked.
+/// Opens the on-disk state database. Several processes can share the state directory, so this uses
+/// the first numbered subdirectory that no other process has locked.
 fn open(env: &Env, settings: &Settings) -> Result<Option<StateDb>, ApplicationError> {
     let Some(directory) = &settings.directory else { return Ok(None) };
     let directory = directory.join(&settings.application);

@@ -35,10 +35,11 @@ pub enum QueryError {
     /// The key or the stored value does not match the requested types.
     #[error(transparent)]
     Data(#[from] BadData),
-    /// The store is migrating or restoring, or its owner is unreachable. Retry later.
+    /// The state store cannot be queried now: it is moving to another instance or being restored,
+    /// or the instance that has it is unreachable. Retry later.
     #[error("{0}: retry shortly")]
     NotNow(String),
-    /// Looking up the store's owner in the cluster failed.
+    /// The request to the cluster that finds which application instance has the state store failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -67,7 +68,7 @@ impl QueryRouter {
         found.ok_or_else(|| QueryError::Unknown(name.to_owned()))
     }
 
-    /// Returns the value of `key`.
+    /// Queries a state store for the value of `key`.
     pub(super) async fn get(
         &self,
         kept: QueryTarget,
@@ -96,7 +97,8 @@ impl QueryRouter {
         Ok(Some(found))
     }
 
-    /// Returns the entries with keys in `from..=to` across all partitions, in byte order.
+    /// Queries all partitions of a state store for the entries with keys in `from..=to`. Returns
+    /// them ordered by their serialized keys.
     pub(super) async fn range(
         &self,
         kept: QueryTarget,
@@ -161,7 +163,8 @@ impl QueryRouter {
         Ok(found)
     }
 
-    /// Queries a local task. Returns `None` if no thread owns it or it is not ready.
+    /// Runs a state store query on a stream task in this process. Returns `None` if no worker
+    /// thread runs the task or the task is not ready.
     pub(super) async fn ask_here(
         &self,
         task: TaskId,
@@ -180,8 +183,8 @@ impl QueryRouter {
         found.map_err(|error| QueryError::NotNow(error.to_string()))
     }
 
-    /// Returns the HTTP address of the application instance that runs each task, which the
-    /// instances store in the metadata of their committed offsets.
+    /// Returns, for each stream task, the HTTP address of the application instance that runs it.
+    /// Each instance publishes its address in the metadata of its committed offsets.
     async fn owners(&self, tasks: &[TaskId]) -> Result<BTreeMap<TaskId, String>, QueryError> {
         let input = |task: &TaskId| {
             let place = &self.process.layout.subtopologies[task.place];
@@ -204,7 +207,8 @@ impl QueryRouter {
     }
 }
 
-/// The HTTP path of an instance-to-instance query on one store and partition.
+/// Builds the URL path with which one application instance queries a partition of a state store on
+/// another instance.
 fn path_of(store: StoreId, partition: i32, wanted: &KeySelection) -> String {
     match wanted {
         KeySelection::Key(key) => format!("/tasks/{}/{partition}?key={}", store.0, to_hex(key)),
@@ -215,7 +219,8 @@ fn path_of(store: StoreId, partition: i32, wanted: &KeySelection) -> String {
     }
 }
 
-/// Sends a query to another instance.
+/// Sends a state store query over HTTP to the application instance at the address `owner`, and
+/// returns the result rows.
 async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> {
     let at = parse_addresses(owner).map_err(io::Error::other)?;
     let at = at.first().ok_or(io::ErrorKind::AddrNotAvailable)?;
@@ -246,7 +251,8 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> 
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// The typed queries behind the methods of `Application`.
+/// The state store queries that serialize keys and deserialize results for the public query methods
+/// of `Application`.
 impl QueryRouter {
     pub(super) async fn get_as<K: Data, V: Data>(
         self,

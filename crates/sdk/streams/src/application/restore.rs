@@ -32,20 +32,22 @@ const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 struct ChangelogProgress {
     store: StoreId,
     topic: [u8; 16],
-    /// The offset at which the restore ends, once known. The consumer may read past it.
+    /// The changelog offset up to which the state store must be restored, or `None` until it is
+    /// known. The consumer may read past it.
     end: Option<Offset>,
     saving: Option<PendingSave>,
 }
 
 impl ChangelogProgress {
-    /// Waits for the pending disk write, if any.
+    /// Waits until the state store's pending write to disk, if any, has completed.
     async fn saved(&mut self) -> Result<(), ApplicationError> {
         let Some(saving) = self.saving.take() else { return Ok(()) };
         saving.done().await.map_err(|error| ApplicationError::Directory(error.to_string()))
     }
 }
 
-/// Restores a task's stores, or follows their changelogs as a standby.
+/// Restores a stream task's state stores from their changelog topics. For a standby task, it keeps
+/// reading the changelogs so that the stores stay up to date.
 #[derive(Debug)]
 pub(super) struct Restorer {
     process: Arc<Process>,
@@ -61,12 +63,14 @@ pub(super) struct Restorer {
 #[derive(Debug)]
 pub(super) struct Restored {
     pub(super) task: Task,
-    /// The changelog topic ID and next offset of each store.
+    /// For each state store, the ID of its changelog topic and the first changelog offset that the
+    /// store does not contain yet.
     pub(super) logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
 impl Restorer {
-    /// Loads the local snapshots and starts following the changelogs.
+    /// Starts restoring a stream task: loads its state stores' snapshots from the local disk, and
+    /// starts consuming their changelog topics.
     pub(super) async fn begin(
         process: Arc<Process>,
         client: Client,
@@ -91,8 +95,9 @@ impl Restorer {
         TopicPartition::new(name, PartitionIndex::new(self.at.partition))
     }
 
-    /// Returns the high watermarks of the task's changelog partitions. A restore that reads up to
-    /// these offsets thereby waits until any open transaction of a dead instance is aborted.
+    /// Returns the high watermarks of the stream task's changelog partitions. The restore reads up
+    /// to these offsets with `read_committed`, so it waits until any open transaction of a dead
+    /// instance is aborted.
     async fn ends(
         &self,
         stores: &[StoreId],
@@ -112,8 +117,9 @@ impl Restorer {
         Ok(ends)
     }
 
-    /// Starts consuming the stores' changelogs. Snapshots ahead of the given end offsets are
-    /// discarded.
+    /// Starts consuming the changelog of each state store in `stores`, from where the store's local
+    /// snapshot ends. `stores` also gives each changelog's end offset. A snapshot that is ahead of
+    /// that offset is discarded.
     async fn follow(&mut self, stores: Vec<(StoreId, Offset)>) -> Result<(), ApplicationError> {
         let names = stores.iter().map(|(store, _)| self.process.layout.logs[store.0].clone());
         let known = self.client.refresh_topics(names, false).await?;
@@ -178,7 +184,7 @@ impl Restorer {
         Ok(snapshot)
     }
 
-    /// Polls once and applies the changelog records.
+    /// Polls the restore consumer once and applies the changelog records to the state stores.
     async fn read(&mut self) -> Result<(), ApplicationError> {
         let records = self.consumer.poll(POLL).await?;
         let wall_ms = self.process.env.clock.wall_ms();
@@ -215,7 +221,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Completes all disk writes, after which the stores can be read.
+    /// Completes all pending disk writes of the state stores that are being restored. The stores
+    /// can be read after that.
     async fn settle(&mut self) -> Result<(), ApplicationError> {
         for followed in self.followed.values_mut() {
             self.task.state_mut().store_mut(followed.store).end_restore();

@@ -20,7 +20,7 @@ pub enum GroupProtocol {
 /// Selects when the tables of a topology emit their changes to downstream operators.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Updates {
-    /// Emit every change immediately.
+    /// Tables forward every change to downstream operators immediately.
     #[default]
     Each,
     /// Emit only the last change per key, at each commit, like the Kafka Streams record cache. This
@@ -73,8 +73,9 @@ pub struct Settings {
     /// Whether records that arrive after their window closed also go to the dead-letter topic.
     /// Default: `false`.
     pub keep_late: bool,
-    /// How far a record's timestamp may be ahead of the wall clock. Later records are
-    /// dead-lettered, because they would close all windows up to that time. Default: 24 hours.
+    /// How far a record's timestamp may be ahead of the wall clock. A record that is further ahead
+    /// goes to the dead-letter topic, because it would close all windows up to its timestamp.
+    /// Default: 24 hours.
     pub ahead_max: Duration,
 }
 

@@ -22,18 +22,19 @@ pub(super) struct TaskId {
     pub(super) partition: i32,
 }
 
-/// A subtopology with its topics resolved against the cluster.
+/// A subtopology with the actual names and partition counts that its topics have in the cluster.
 #[derive(Debug)]
 pub(super) struct SubtopologyLayout {
     pub(super) part: Subtopology,
     /// The number of tasks, one per partition.
     pub(super) partitions: i32,
-    /// The input topics, with their cluster names and partition counts.
+    /// The subtopology's input topics. Each entry has the topic as the topology refers to it, its
+    /// actual name in the cluster and its partition count.
     pub(super) topics: Vec<(Topic, TopicName, i32)>,
 }
 
 impl SubtopologyLayout {
-    /// The input partitions of task `number`.
+    /// Returns the input partitions of the subtopology's stream task for partition `number`.
     pub(super) fn inputs(&self, number: i32) -> impl Iterator<Item = (Topic, TopicPartition)> {
         let topics = self.topics.iter().filter(move |(_, _, partitions)| number < *partitions);
         topics.map(move |(topic, name, _)| {
@@ -154,7 +155,7 @@ impl Layout {
         (repartitions.collect(), changelogs.collect())
     }
 
-    /// The user topics that the application reads or writes.
+    /// Returns the topics that the application reads or writes, other than its internal topics.
     pub(super) fn outside(&self) -> impl Iterator<Item = TopicName> {
         let read = self.plan.readers.iter().map(|reader| &reader.topic);
         let topics = read.chain(self.plan.sinks.iter().map(|(topic, _)| topic));
@@ -165,7 +166,8 @@ impl Layout {
         named.chain(self.plan.globals.iter().map(|global| TopicName::new(&*global.topic)))
     }
 
-    /// Whether the store is restored from its source topic instead of a changelog.
+    /// Whether the state store holds a table that is read directly from a topic. Such a store is
+    /// restored from that topic instead of a changelog.
     pub(super) fn is_table(&self, store: StoreId) -> bool {
         self.plan.stores[store.0].log == Log::Source
     }
@@ -198,7 +200,8 @@ impl Layout {
         format!("{:016x}", XxHash3_64::oneshot(text.as_bytes()))
     }
 
-    /// The topology in the form that the streams group protocol uses.
+    /// Returns the application's subtopologies as a member describes them to the coordinator in the
+    /// streams group protocol (KIP-1071).
     pub(super) fn for_broker(&self) -> Vec<SubtopologySpec> {
         let subtopologies = self.subtopologies.iter().zip(&self.own).enumerate();
         let parts = subtopologies.map(|(number, (place, (repartitions, changelogs)))| {
@@ -276,9 +279,9 @@ fn partitions(known: &ClusterMetadata, name: &TopicName) -> Option<i32> {
     i32::try_from(known.topics.get(name)?.partitions.len()).ok()
 }
 
-/// Computes each subtopology's task count: the partition count of its user topics. A subtopology
-/// that reads only repartition topics gets the largest task count among the subtopologies that
-/// write those topics.
+/// Computes the number of stream tasks of each subtopology, which is the partition count of its
+/// non-internal input topics. If a subtopology reads only repartition topics, it gets the largest
+/// task count among the subtopologies that write those topics.
 fn divide(
     plan: &Plan,
     parts: &[Subtopology],

@@ -35,7 +35,8 @@ use tokio::sync::oneshot;
 
 /// The poll timeout of an idle worker.
 const IDLE_POLL_TIMEOUT: Duration = Duration::from_millis(100);
-/// The poll timeout while tasks are restoring or waiting for a slower input.
+/// How long a worker thread's consumer poll waits while stream tasks are restoring state or waiting
+/// for records from a slower input partition.
 const BUSY_POLL_TIMEOUT: Duration = Duration::from_millis(10);
 /// How often consumed records are deleted from repartition topics, as in Kafka Streams.
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
@@ -43,31 +44,34 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the first thread checks that the application's topics still exist.
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The timeout of each shutdown step.
+/// The timeout of each step in shutting down a worker thread.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of records that a worker processes before it yields to the producer's sender task and
 /// the heartbeat task.
 const TURN_RECORDS: usize = 256;
-/// The longest that a worker processes records without yielding to other async tasks. Checked every
-/// `FEW_RECORDS` records.
+/// The longest that a worker processes records without yielding to other async tasks. The worker
+/// checks the clock once per `FEW_RECORDS` records.
 const TURN_MAX: Duration = Duration::from_secs(1);
 const FEW_RECORDS: usize = 8;
 /// The consecutive aborted transactions after which the application fails.
 const ABORTS_MAX: u32 = 30;
 
-/// A worker failure, classified by how to recover.
+/// An error in a stream processing thread. The variant says how the thread recovers.
 #[derive(Debug)]
 enum WorkerError {
-    /// Abort the transaction and reprocess from the last commit.
+    /// The worker thread must abort its transaction and process the records again from the last
+    /// commit.
     Retry(String),
-    /// Local state is uncertain: restart the worker as a new member.
+    /// The worker thread's local state may be inconsistent, so the worker must restart and rejoin
+    /// the group as a new member.
     Restart(String),
-    /// The group rejected the worker because other members run a different topology. The worker
-    /// keeps restarting until those members' sessions could have expired.
+    /// The group rejected the worker because other members run a different topology. Those members
+    /// may be dead, so the worker keeps restarting for as long as their sessions could take to
+    /// expire.
     Refused(String),
     /// The on-disk state is corrupt: discard it and restart the worker.
     CorruptState(String),
-    /// Unrecoverable: stop the application.
+    /// The worker thread cannot recover from the error, so the whole application must stop.
     Fatal(ApplicationError),
 }
 
@@ -125,15 +129,16 @@ impl From<StateError> for WorkerError {
 struct ActiveTask {
     inputs: Inputs,
     phase: Phase,
-    /// The changelog topic ID and next offset of each store.
+    /// For each of the task's state stores, the ID of its changelog topic and the first changelog
+    /// offset that the store does not contain yet.
     logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
 }
 
 #[derive(Debug)]
 enum Phase {
     Restoring(oneshot::Receiver<Result<Restored, ApplicationError>>),
-    /// The task is processing records. Also holds the task's record counts as they were last added
-    /// to the process totals.
+    /// The stream task is processing records. The second value is the task's record counts at the
+    /// time they were last added to the process's metrics.
     Running(Box<Task>, Counts),
 }
 
@@ -362,7 +367,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Queues records for their tasks and returns those that belong to no task.
+    /// Queues each consumed record for the stream task that reads its partition. Returns the
+    /// records for which this worker has no task.
     fn enqueue_records(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
         let mut left = Vec::new();
         let mut records = records.into_iter().peekable();
@@ -458,7 +464,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Starts a standby for a task that is active elsewhere.
+    /// Starts a standby task, which keeps a copy of the state of the stream task `at` while that
+    /// task is active on another member.
     fn start_standby(&mut self, at: TaskId) {
         let (wanted, is_wanted) = oneshot::channel();
         let (done, ended) = oneshot::channel();

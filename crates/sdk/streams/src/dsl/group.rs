@@ -47,8 +47,8 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
         self.aggregate(name, || 0, |_, _, count| *count += 1)
     }
 
-    /// Combines the values of each key with `add`, starting from the first value. `name` names the
-    /// state store.
+    /// Reduces the values of each key to one: the first value is the initial result, and `add`
+    /// combines each later value with it. `name` names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -153,16 +153,16 @@ enum CogroupTarget<K, A> {
     Sessions(SessionAggregation<K, A>),
 }
 
-/// Creates the initial aggregate.
+/// A function that creates the initial value of an aggregate, before any record is added.
 type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 
 /// A callback that connects one of the cogrouped streams to the state store that they all aggregate
 /// into.
 type Connector<'t, K, A> = Box<dyn FnOnce(&CogroupTarget<K, A>, Start<A>) + 't>;
 
-/// A callback that repartitions one of the cogrouped streams under the given name, if needed. It
-/// returns the stream's last topology node and the callback that connects the stream to the shared
-/// state store.
+/// One of the streams in a cogroup, as a setup callback. The callback repartitions the stream if
+/// needed, using its argument to name the repartition topic. It returns the stream's last topology
+/// node, and a second callback that connects the stream to the cogroup's state store.
 type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Connector<'t, K, A>) + 't>;
 
 /// Several grouped streams that update one aggregate per key.
@@ -217,7 +217,8 @@ impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
         CogroupedSessions { group: self, sessions }
     }
 
-    /// Returns the table of aggregates, each initialized by `start`. `name` names the state store.
+    /// Aggregates the cogrouped streams into a table with one aggregate per key. `start` creates
+    /// each key's initial aggregate. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -263,7 +264,8 @@ impl<'t, K: Data, A: Data> CogroupedWindows<'t, K, A> {
         Self { is_final: true, ..self }
     }
 
-    /// Returns the table of aggregates, each initialized by `start`. `name` names the state store.
+    /// Aggregates the cogrouped streams into a table with one aggregate per key and time window.
+    /// `start` creates each initial aggregate. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,
@@ -286,8 +288,9 @@ pub struct CogroupedSessions<'t, K, A> {
 }
 
 impl<'t, K: Data, A: Data> CogroupedSessions<'t, K, A> {
-    /// Returns the table of aggregates, each initialized by `start`. `merge` combines two sessions
-    /// when a record bridges them. `name` names the state store.
+    /// Aggregates the cogrouped streams into a table with one aggregate per key and session window.
+    /// `start` creates each initial aggregate. `merge` combines the aggregates of two sessions when
+    /// a new record connects them. `name` names the state store.
     pub fn aggregate(
         self,
         name: &str,

@@ -112,7 +112,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     }
 }
 
-/// Joins two streams.
+/// Adds a windowed join of two record streams to the topology, and returns the stream of results.
 fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
     name: &str,
     (left, right): (&Stream<'t, K, A>, &Stream<'t, K, B>),
@@ -167,15 +167,18 @@ const RIGHT: usize = 1;
 
 type ValueJoiner<K, A, B, O> = dyn Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync;
 
-/// A windowed stream-stream join. Per-side arrays are indexed by `LEFT` and `RIGHT`.
+/// The state and settings of a windowed join of two record streams. Its two-element arrays hold one
+/// value for the left stream and one for the right.
 struct Join<K, A, B, O> {
     /// The window stores that buffer the records of the join's left and right streams.
     stores: [StoreId; 2],
-    /// The store of unmatched records, for left and outer joins. Its key is the timestamp (8
-    /// bytes), the side (0 for right, as in Kafka Streams) and the record key.
+    /// The state store that holds the records without a match so far, in a left or outer join.
+    /// `None` in an inner join. A key in this store consists of the timestamp (8 bytes), the join
+    /// side (0 for right, as in Kafka Streams) and the record key.
     waiting: Option<StoreId>,
-    /// For each side of the join, how much later than a record of that side a matching record of
-    /// the other side may be, in milliseconds.
+    /// The join window as seen from the left and from the right stream, in milliseconds. A record
+    /// matches records of the other stream whose timestamps are at most this much later than its
+    /// own.
     reach: [i64; 2],
     grace: i64,
     make: Box<ValueJoiner<K, A, B, O>>,
@@ -288,7 +291,7 @@ fn waiting_of(at: &[u8]) -> Option<(i64, usize, &[u8])> {
 }
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Inner join: has a row for each key that is in both tables.
+    /// Inner-joins two tables by key. The result has a row for each key that is in both tables.
     pub fn join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -300,7 +303,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         self.beside(other, Unmatched::NONE, make)
     }
 
-    /// Left join: has a row for each key in this table.
+    /// Left-joins this table with another by key. The result has a row for each key in this table.
     pub fn left_join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,
@@ -312,7 +315,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         self.beside(other, Unmatched::LEFT, make)
     }
 
-    /// Outer join: has a row for each key in either table.
+    /// Outer-joins two tables by key. The result has a row for each key in either table.
     pub fn outer_join<V2: Data, O: 'static>(
         &self,
         other: &Table<'t, K, V2>,

@@ -67,7 +67,8 @@ pub trait Processor: Send + Sync + Sized + 'static {
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError>;
 
-    /// Returns the schedule for [`punctuate`](Self::punctuate). The default is never.
+    /// Returns how often the processor's periodic callback, [`punctuate`](Self::punctuate), runs.
+    /// The default, `None`, means never.
     fn every(&self) -> Option<Every> {
         None
     }
@@ -152,7 +153,7 @@ impl<P: Processor> Context<'_, P> {
         Ok(())
     }
 
-    /// Returns all entries, ordered by the serialized key.
+    /// Returns all entries of the processor's state store, ordered by the serialized key.
     pub fn all(&self) -> Result<StateEntries<P>, ProcessError> {
         let all = self.state.range(self.store, &[], KEYS_END)?.into_iter();
         let read = |(key, entry): (Raw, Entry)| {

@@ -15,7 +15,8 @@ pub struct Stream<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
     outlet: Arc<Downstream<OperatorFn<K, V>>>,
-    /// Whether the key may have changed, so that key-based operators must repartition.
+    /// Whether an upstream operator may have changed the record keys. If so, joins and aggregations
+    /// must repartition the stream first.
     is_rekeyed: bool,
 }
 

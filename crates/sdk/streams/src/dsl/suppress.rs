@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Emits at most one update per key, the latest, in each period of `for_at_least`.
+    /// Limits the rate of a table's updates: for each key, emits only the latest update, at most
+    /// once per `for_at_least`.
     ///
-    /// The period is in stream time, so nothing is emitted while no records arrive. `name` names
-    /// the state store.
+    /// That period is measured in stream time, so nothing is emitted while no records arrive.
+    /// `name` names the state store.
     pub fn suppress(&self, name: &str, for_at_least: Duration) -> Table<'t, K, V> {
         self.hold_back(name, millis(for_at_least), |_, came| came, false)
     }
@@ -35,14 +36,16 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
     }
 }
 
-/// A table update that `suppress` holds back: the timestamp of the key's last change, with the last
-/// emitted value and the pending value. The timestamp of the store entry that contains it is when
-/// the key began to wait.
+/// A table update that the `suppress` operator has not emitted yet. The first element is the
+/// timestamp of the key's last change. The second holds the last emitted value and the pending
+/// value. The time at which the key began to wait is stored separately, as the timestamp of the
+/// state store entry.
 type BufferedChange<V> = (i64, Delta<V>);
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Buffers each key's updates for `wait` milliseconds of stream time. `since` derives the start
-    /// of the wait from the key and the timestamp of its first change.
+    /// Adds an operator that delays each key's table updates by `wait` milliseconds of stream time.
+    /// `since` computes the time at which the delay starts, from the key and the timestamp of its
+    /// first change.
     fn hold_back(
         &self,
         name: &str,

@@ -165,7 +165,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
 }
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Creates a table backed by `store`.
+    /// Creates a table whose rows are read from the state store `store`.
     pub(super) fn of_store(
         topology: &'t Topology,
         node: NodeId,
@@ -178,7 +178,8 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         Self::new(topology, node, Arc::new(view))
     }
 
-    /// Materializes a stream of upserts and deletes in the store `name`.
+    /// Builds a table from the stream `rows`, in which `Some` inserts or updates a key and `None`
+    /// deletes it. The table is kept in a state store called `name`.
     pub(super) fn of_stream(rows: &Stream<'t, K, Option<V>>, name: &str, log: Log) -> Self {
         let topology = rows.topology;
         let node = topology.step(&format!("table {name}"), &[rows.node]);
@@ -299,8 +300,9 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
         self.aggregate(name, || 0, |_, _, count| *count += 1, subtract)
     }
 
-    /// Combines the rows of each key with `add`, starting from the first, and removes old values
-    /// with `subtract`. `name` names the state store.
+    /// Reduces the rows of each group to one value. The first row is the initial result, and `add`
+    /// combines each further row with it. When a row changes or is deleted, `subtract` removes its
+    /// old value from the result. `name` names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -317,8 +319,9 @@ impl<'t, K: Data, V: Data> GroupedTable<'t, K, V> {
         )
     }
 
-    /// Aggregates the rows of each key from `start` with `add`, and removes old values with
-    /// `subtract`. `name` names the state store.
+    /// Aggregates the rows of each group. `start` creates the initial aggregate, and `add` adds a
+    /// row to it. When a row changes or is deleted, `subtract` removes its old value from the
+    /// aggregate. `name` names the state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,

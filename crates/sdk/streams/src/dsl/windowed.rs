@@ -50,8 +50,8 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         self.aggregate(name, || 0, |_, _, count| *count += 1)
     }
 
-    /// Combines the values of each key and window with `add`, starting from the first value. `name`
-    /// names the state store.
+    /// Reduces the values of each key and time window to one: the first value is the initial
+    /// result, and `add` combines each later value with it. `name` names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -63,8 +63,8 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
         })
     }
 
-    /// Aggregates the records of each key and window, from `start` with `add`. `name` names the
-    /// state store.
+    /// Aggregates the records of each key and time window. `start` creates the initial aggregate,
+    /// and `add` adds a record to it. `name` names the state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,
@@ -143,7 +143,8 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
         (table, Self { store, out, is_final, windows, size, advance, grace })
     }
 
-    /// Attaches an operator that aggregates the records of `stream`.
+    /// Adds an operator to the topology that aggregates the records of `stream` into this
+    /// aggregation's time windows.
     pub(super) fn feed<V: Data>(
         &self,
         stream: &Stream<'_, K, V>,
@@ -246,7 +247,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.out.send(state, &key, Change { old, new: Some(new), timestamp })
     }
 
-    /// With `on_close`, emits the final results of the windows that start in `first..=last`.
+    /// Emits the final results of the time windows whose start is in `first..=last`, if the
+    /// aggregation is set to emit only when a window closes (`on_close`).
     fn emit_closed(&self, state: &mut State, first: i64, last: i64) -> OperatorResult {
         if !self.is_final || last < 0 {
             return Ok(());

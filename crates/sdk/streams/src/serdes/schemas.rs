@@ -24,7 +24,8 @@ use std::time::Duration;
 
 /// The timeout of a registry request.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum response size. JSON escaping can expand each byte of a schema to several.
+/// The maximum size of a Schema Registry response, in bytes. It is a multiple of the maximum schema
+/// size, because JSON escaping can expand each byte of a schema to several.
 const RESPONSE_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
 /// The maximum number of direct and transitive references of a schema.
 const REFERENCES_MAX: usize = 1_000;
@@ -72,7 +73,8 @@ pub struct Registered {
     subject: String,
     format: Format,
     text: String,
-    /// The writer schema and its ID, once registered.
+    /// The schema that this application writes values with, and its Schema Registry ID. Set once
+    /// the schema has been registered.
     own: OnceLock<(i32, Arc<Schema>)>,
     known: Mutex<BTreeMap<i32, Arc<Schema>>>,
 }

@@ -4,8 +4,9 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The number of level-0 LSM files in a state store at which paused compaction resumes anyway,
-/// because a range scan has to read all of these files.
+/// The number of level-0 files in a state store's LSM tree at which compaction resumes even though
+/// it is paused for a restore. A range scan has to read every level-0 file, so too many make scans
+/// slow.
 const FILES_MAX: usize = 64;
 
 /// The longest that an LSM compaction stays paused for a state restore, in case the restore has
@@ -49,7 +50,8 @@ impl CompactionGate {
         CompactionPause(Arc::clone(self))
     }
 
-    /// Reports a store's current number of level-0 files.
+    /// Records the number of level-0 files in a state store's LSM tree. Paused compaction resumes
+    /// if there are too many.
     pub(super) fn note_files(&self, count: usize) {
         if count >= FILES_MAX {
             self.state().is_crowded = true;

@@ -9,7 +9,8 @@ pub(crate) struct Entry {
     pub(crate) value: Raw,
 }
 
-/// The kind of a store, which selects the timestamp used for time scans and retention.
+/// The kind of a state store: key-value, window, session or suppression buffer. It determines which
+/// timestamp of an entry is used for expiry and for scans by time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     /// A key-value store, which expires entries by their own timestamps. `kept` is an optional TTL
@@ -51,9 +52,10 @@ impl Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct StoreOptions {
     pub(crate) kind: Kind,
-    /// Whether the operator scans key ranges.
+    /// Whether the state store must keep its keys sorted, because its operator scans key ranges.
     pub(super) is_sorted: bool,
-    /// Whether the operator scans by time. Such a store stays entirely in memory.
+    /// Whether the state store needs an index by timestamp, because its operator scans entries by
+    /// time. Such a store stays entirely in memory.
     pub(super) is_timed: bool,
 }
 

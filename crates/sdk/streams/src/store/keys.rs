@@ -13,7 +13,8 @@ use smallvec::SmallVec;
 /// no allocation and compare without a pointer chase.
 pub(crate) type Raw = SmallVec<[u8; 23]>;
 
-/// The length of a window key's suffix: start and sequence number.
+/// The number of bytes that follow the record key in a window store's key: the window's start time
+/// and a sequence number.
 const WINDOW_SUFFIX: usize = 12;
 
 /// Builds a window store key.

@@ -6,14 +6,16 @@ use indexmap::IndexMap;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// The in-memory state of one key.
+/// The data that a state store keeps in memory for one key: its current entry, and flags for
+/// rollback and eviction.
 #[derive(Debug)]
 pub(super) struct Slot {
     /// The key's current value and timestamp, or `None` if the key has no value.
     pub(super) entry: Option<Entry>,
-    /// The committed entry, if the key has changed since the last commit.
+    /// The key's entry as of the last commit, kept for a rollback. `None` if the key has not
+    /// changed since that commit.
     pub(super) before: Option<Box<Before>>,
-    /// Whether the committed entry is on disk.
+    /// Whether the key's last committed value has been written to disk.
     pub(super) is_saved: bool,
     /// Whether the key was accessed since the last eviction pass.
     pub(super) is_used: bool,

@@ -6,8 +6,9 @@
 use super::keys::Raw;
 use super::size;
 
-/// The size in bytes of each chunk that holds restored values. It is small enough that the
-/// allocator can reuse the memory that the store's in-memory entries freed.
+/// The size in bytes of each memory block in which restored changelog values are buffered. It is
+/// small enough that the allocator can reuse the memory that the state store's in-memory entries
+/// freed.
 const CHUNK_BYTES: usize = 32 << 10;
 
 /// The number of restored values that are prefetched into the CPU cache at a time, with one read
@@ -64,8 +65,8 @@ impl RestoreBuffer {
         self.changes.push((Raw::from_slice(key), place));
     }
 
-    /// Visits the last change of each key in key order. An entry is its timestamp (8 bytes) and
-    /// value.
+    /// Calls a callback with the last restored change of each key, in key order. The change is
+    /// passed as the entry's timestamp (8 bytes) followed by its value.
     pub(super) fn try_for_each_sorted<E>(
         &self,
         mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), E>,
@@ -95,7 +96,8 @@ impl RestoreBuffer {
         Ok(())
     }
 
-    /// Visits all changes in arrival order, freeing each chunk once it is consumed.
+    /// Calls `take` with each buffered changelog record in arrival order, and frees the buffer's
+    /// memory as it goes.
     pub(super) fn drain(self, mut take: impl FnMut(&[u8], Option<(i64, &[u8])>)) {
         let Self { changes, mut chunks, .. } = self;
         for (key, place) in changes {

@@ -35,7 +35,8 @@ const FORMAT: u8 = 1;
 /// writes.
 const BLOCK_BYTES: u32 = 16 << 10;
 
-/// How often an unchanged snapshot gets a new timestamp, so that it is not discarded as too old.
+/// How often, in milliseconds, the on-disk snapshot of an unchanged state store gets a new
+/// timestamp, so that a restore does not discard it as too old.
 pub(super) const RENEWAL_MS: i64 = 60 * 60 * 1000;
 
 /// The state on disk cannot be read or written.
@@ -47,7 +48,7 @@ pub(crate) struct DiskError {
 }
 
 impl DiskError {
-    /// The error for a write whose thread panicked.
+    /// Creates the error for a state store's disk write whose background thread panicked.
     pub(crate) fn panicked() -> Self {
         unwritable("writing panicked")
     }
@@ -124,7 +125,7 @@ impl fmt::Debug for StateDb {
 /// An error from opening the state database.
 #[derive(Debug)]
 pub(crate) enum OpenError {
-    /// Another process holds the directory lock.
+    /// The state database cannot be opened because another process has locked its directory.
     Taken,
     Disk(DiskError),
 }
@@ -196,7 +197,8 @@ impl StateDb {
         })
     }
 
-    /// Returns a store's keyspace after deleting its contents. No other handle to it may exist.
+    /// Deletes the on-disk data of the state store `name` and returns a handle to its now empty
+    /// storage. No other handle to that storage may exist.
     pub(crate) fn empty_keyspace(&self, name: &str, kind: Kind) -> Result<Keyspace, DiskError> {
         let keyspace = self.keyspace(name, kind)?;
         if keyspace.keyspace.first_key_value().is_none() {
@@ -226,7 +228,8 @@ impl fmt::Debug for Keyspace {
 }
 
 impl Keyspace {
-    /// Reads the snapshot metadata. Returns `None` if the keyspace was never written.
+    /// Reads the changelog position and counters that were saved with the state store's on-disk
+    /// data. Returns `None` if the store has never been written to disk.
     pub(crate) fn snapshot(&self) -> Result<Option<Snapshot>, DiskError> {
         let found = self.keyspace.get(SNAPSHOT).map_err(unreadable)?;
         Ok(found.and_then(|bytes| Snapshot::decode(&bytes)))
@@ -266,7 +269,8 @@ impl Keyspace {
         time.is_none_or(|time| time >= self.horizon.load(Ordering::Relaxed))
     }
 
-    /// Writes `changes` with their snapshot metadata. Without changes, only renews an old snapshot.
+    /// Writes a state store's `changes` to disk, together with the changelog position that they
+    /// reach. If there are no changes, only updates the timestamp of an old snapshot.
     ///
     /// Calls `freed` once the changes have left memory, before syncing. Blocks the thread.
     pub(crate) fn write(
@@ -353,8 +357,9 @@ struct RetentionFilter {
     /// The state store's kind and the earliest timestamp that has not expired. If `None`, the
     /// compaction keeps all entries.
     known: Option<(Kind, i64)>,
-    /// Pauses this compaction while state is being restored. The filter waits on it at the first
-    /// item and not earlier, because until then `fjall` holds locks that writers need.
+    /// The gate at which this LSM compaction waits while state stores are being restored. The
+    /// compaction waits when it reaches its first entry and not earlier, because until then the
+    /// storage engine (`fjall`) holds locks that writers need.
     to_ask: Option<Arc<CompactionGate>>,
 }
 

@@ -26,7 +26,8 @@ const PARTITIONS: i32 = 4;
 const RECORDS: u64 = 1_500;
 const PROCESSES_MAX: usize = 3;
 
-/// The environment variable that configures a child process.
+/// The environment variable that tells a child process of the test which application instance to
+/// run.
 const ORDERS: &str = "KELD_TEST_INSTANCE";
 
 /// A word count. It rekeys records, so it has two subtopologies and a repartition topic.
@@ -143,7 +144,8 @@ fn inject_fault(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, ran
     }
 }
 
-/// Runs the word count with one protocol, for at least `rounds` rounds and until `until`.
+/// Runs the word count application under one group protocol while injecting faults. Continues for
+/// at least `rounds` test rounds, and until the time `until`.
 async fn count(
     (env, client, bootstrap): (&Env, &Client, &str),
     (name, folder): (&str, &Path),

@@ -101,7 +101,7 @@ fn ours(build: fn(&Topology), inputs: &[Input]) -> Vec<String> {
     records.into_iter().map(line).collect()
 }
 
-/// The command that runs the Kafka Streams side.
+/// Returns the command that runs the test topologies in Java's Kafka Streams, for comparison.
 pub(crate) fn java() -> Command {
     let jars = [setup::kafka_jars(), setup::program_jars()].map(|jars| jars.expect("Kafka's jars"));
     let classes = setup::topologies().expect("the program");
@@ -112,7 +112,7 @@ pub(crate) fn java() -> Command {
     java
 }
 
-/// The Kafka Streams output for each case.
+/// Runs the test cases in `input` through Java's Kafka Streams and returns the output of each case.
 fn theirs(input: String) -> Vec<Vec<String>> {
     let mut java = java()
         .stdin(Stdio::piped())

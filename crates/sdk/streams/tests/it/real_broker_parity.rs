@@ -33,7 +33,8 @@ const NAMES: [&str; 12] = [
 const RECORDS: u64 = 150;
 const POLL: Duration = Duration::from_millis(200);
 
-/// Produces records, some of them late. The two topics never share a timestamp.
+/// Produces the test's input records to two topics. Some records arrive late for their window. No
+/// timestamp occurs in both topics.
 async fn write_all(client: &Client, random: &mut Random) {
     let producer = Producer::new(client, ProducerConfig::default()).expect("good settings");
     let mut time = 1_000;
@@ -115,8 +116,9 @@ impl Fixture {
         self.ask(|client| async move { ends(&client, &["out".to_owned()]).await["out"] })
     }
 
-    /// Returns the offset range of an application's output in `out`. `work` runs the application
-    /// under the given ID until the given function returns.
+    /// Runs one application and returns the range of offsets that it wrote to the topic `out`. The
+    /// callback `work` receives an application ID and a wait function, and must run the application
+    /// until that function returns.
     fn run(&self, side: &str, name: &str, work: impl FnOnce(&str, &dyn Fn())) -> Range<i64> {
         let id = format!("{side}-{}", name.replace(' ', "-"));
         // Global tables commit no offsets.

@@ -46,7 +46,7 @@ impl<const SCHEMA: usize> Json for Order<SCHEMA> {
     }
 }
 
-/// Sums the orders by note.
+/// Returns a test driver for a topology that sums orders, grouped by their `note` field.
 fn orders<const SCHEMA: usize>() -> TestDriver {
     let topology = Topology::new();
     topology

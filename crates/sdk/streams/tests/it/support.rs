@@ -121,7 +121,8 @@ pub(crate) async fn write_lines(
     producer.close(RECORD_TIMEOUT).await.expect("written");
 }
 
-/// Reads until the counts sum to `total`. Each update must increase its count by exactly one.
+/// Consumes the word count's output until the counts of all words sum to `total`. Asserts that each
+/// update increases its word's count by exactly one.
 pub(crate) async fn read_on(
     consumer: &mut Consumer,
     counted: &mut BTreeMap<String, u64>,
@@ -130,7 +131,8 @@ pub(crate) async fn read_on(
     read_updates(consumer, counted, total, Updates::Each).await;
 }
 
-/// Like `read_on`, but with [`Updates::Last`] a count need only increase. Returns the records read.
+/// Consumes the word count's output like `read_on`, and returns the number of records read. With
+/// [`Updates::Last`], an update may increase a count by more than one.
 pub(crate) async fn read_updates(
     consumer: &mut Consumer,
     counted: &mut BTreeMap<String, u64>,

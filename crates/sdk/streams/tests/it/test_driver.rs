@@ -16,7 +16,8 @@ fn values(driver: &mut TestDriver, topic: &str) -> Vec<String> {
     records.into_iter().map(|(_, value, _)| value).collect()
 }
 
-/// Stores the last value of each key and forwards all of them every ten seconds.
+/// A test processor that stores the last value of each key and forwards all stored values every ten
+/// seconds.
 struct Collecting;
 
 impl Processor for Collecting {

@@ -17,7 +17,7 @@ use keld_streams::{
 };
 use std::time::Duration;
 
-/// The parts of a record that may be null.
+/// Selects whether the keys or values of a test topology's input records may be null.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Nulls {
     Keys,
@@ -129,7 +129,7 @@ const fn sessions(gap: u64, grace: u64) -> Sessions {
     Sessions { gap: ms(gap), grace: ms(grace) }
 }
 
-/// Forwards a record only if its value differs from the previous one.
+/// A test processor that forwards a record only if its value differs from the previous one.
 struct Changes;
 
 impl Processor for Changes {
@@ -153,7 +153,7 @@ impl Processor for Changes {
     }
 }
 
-/// Periodically emits each key's latest value.
+/// A test processor that periodically emits each key's latest value.
 struct Latest;
 
 impl Processor for Latest {

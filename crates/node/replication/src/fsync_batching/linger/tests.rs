@@ -44,7 +44,8 @@ fn waits_in_vain_are_left_out_for_ever_longer_and_others_make_up_for_them() {
     assert_eq!(std::iter::from_fn(|| linger.linger_time().is_zero().then_some(())).count(), 4);
 }
 
-/// A model of one connection with `depth` requests in flight and a disk. Times are in microseconds.
+/// A simulation of one client that keeps `depth` produce requests in flight to a broker that syncs
+/// them to one disk. Times are in microseconds.
 #[derive(Clone, Copy)]
 struct Loop {
     depth: u64,
@@ -56,7 +57,8 @@ struct Loop {
     each: u64,
 }
 
-/// The result of a [`Loop`]: appends per round and microseconds per append.
+/// The result of a group commit simulation: the average number of appends per disk sync, and the
+/// microseconds per append.
 struct Outcome {
     appends: f64,
     micros: f64,

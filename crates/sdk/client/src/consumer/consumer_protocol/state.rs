@@ -20,7 +20,7 @@ pub(super) const JOIN_EPOCH: i32 = 0;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct TopicSelection {
     pub(super) names: BTreeSet<TopicName>,
-    /// A regular expression that the broker evaluates.
+    /// A regular expression for the topic names to subscribe to. The broker evaluates it.
     pub(super) regex: Option<String>,
 }
 
@@ -31,8 +31,8 @@ pub(super) struct Heartbeat {
     pub(super) epoch: i32,
     pub(super) subscription: Option<TopicSelection>,
     pub(super) owned: Option<BTreeSet<TopicIdPartition>>,
-    /// The number of times that the consumer had lost its membership ([`MemberState::losses`]) when
-    /// this heartbeat was created.
+    /// How many times the consumer had lost its group membership when this heartbeat was created.
+    /// If [`MemberState::losses`] is higher when the response arrives, the response is outdated.
     losses: u64,
 }
 
@@ -84,13 +84,14 @@ impl MemberState {
         self.held.keys().chain(&self.target).copied().collect()
     }
 
-    /// Whether the member has a change that the coordinator is waiting for and that the next
-    /// heartbeat would report.
+    /// Whether the partitions that the consumer owns differ from those that it last reported to the
+    /// group coordinator, which is waiting for that update.
     pub(super) fn has_update(&self) -> bool {
         self.sent_owned.as_ref() != Some(&self.owned())
     }
 
-    /// The next heartbeat, or `None` until the consumer has dropped its lost partitions.
+    /// Builds the contents of the consumer's next heartbeat. Returns `None` if the consumer has
+    /// lost its group membership and has not yet dropped its partitions.
     pub(super) fn heartbeat(&self) -> Option<Heartbeat> {
         let is_sent = self.sent_subscription.as_ref() == Some(&self.subscription);
         (!self.is_lost).then(|| Heartbeat {
@@ -106,7 +107,8 @@ impl MemberState {
         sent.losses == self.losses
     }
 
-    /// Applies the successful response to `sent`.
+    /// Updates the member's state from the coordinator's successful response to the heartbeat
+    /// `sent`.
     pub(super) fn accept(
         &mut self,
         sent: Heartbeat,
@@ -126,7 +128,8 @@ impl MemberState {
         (self.sent_subscription, self.sent_owned) = (None, None);
     }
 
-    /// Ends the membership. The member rejoins after [`take_lost`](Self::take_lost).
+    /// Records that the consumer has lost its group membership. It rejoins after
+    /// [`take_lost`](Self::take_lost) is called.
     pub(super) fn lose(&mut self) {
         self.epoch = JOIN_EPOCH;
         self.target.clear();
@@ -156,9 +159,10 @@ impl MemberState {
         self.held.remove(id);
     }
 
-    /// Takes ownership of an assigned partition. Returns `false` if the partition has left the
-    /// coordinator's target assignment in the meantime, or if the consumer still owns the same
-    /// partition of a deleted topic with that name.
+    /// Records that the consumer starts reading a partition that the coordinator assigned to it.
+    /// Returns `false`, and records nothing, in two cases: the coordinator has withdrawn the
+    /// partition in the meantime, or the consumer still owns the same partition of a deleted topic
+    /// with the same name.
     pub(super) fn hold(&mut self, id: TopicIdPartition, partition: &TopicPartition) -> bool {
         let is_free = self.target.contains(&id) && !self.held.values().any(|it| it == partition);
         if is_free {
@@ -185,7 +189,8 @@ mod tests {
         state.hold(id(index), &TopicPartition::new(TopicName::new("t"), id(index).partition))
     }
 
-    /// Sends a heartbeat that succeeds, and returns it.
+    /// Simulates a successful heartbeat whose response carries the member epoch `epoch` and assigns
+    /// the partitions `target`. Returns the heartbeat that was sent.
     fn exchange(state: &mut MemberState, epoch: i32, target: &[i32]) -> Heartbeat {
         let sent = state.heartbeat().expect("not lost");
         state.accept(sent.clone(), epoch, ids(target));

@@ -19,11 +19,12 @@ pub(crate) enum PartitionRegistration {
     Implicit,
 }
 
-/// The accumulator's state for the open transaction.
+/// The state that the producer's record buffer keeps about the open transaction.
 #[derive(Debug)]
 pub(super) struct Transaction {
     registration: PartitionRegistration,
-    /// The first failure, which prevents a commit.
+    /// The first error in sending the transaction's records. Once it is set, the transaction cannot
+    /// be committed.
     failure: Option<ClientError>,
     /// Whether the transaction is being aborted.
     is_aborting: bool,

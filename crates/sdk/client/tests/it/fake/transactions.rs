@@ -27,7 +27,8 @@ pub(crate) struct Transactions {
     /// Faults to inject into the next coordinator requests.
     pub(crate) faults: VecDeque<Fault>,
     epoch: i16,
-    /// The previous epoch, accepted when a request is retried after a lost response.
+    /// The producer's previous epoch, which the fake coordinator still accepts when a request is
+    /// retried after a lost response.
     epoch_before: i16,
     open: BTreeSet<(String, i32)>,
     offsets: BTreeMap<(String, i32), i64>,
@@ -58,7 +59,7 @@ impl Transactions {
         }
     }
 
-    /// The partition leader's check of a transactional batch.
+    /// Checks whether the fake broker may append a transactional batch, as a partition leader does.
     pub(super) fn admit(
         &mut self,
         place: (String, i32),

@@ -111,7 +111,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Emits the table changes that `Updates::Last` holds back until the commit.
+    /// Forwards the last change of each table key to the downstream operators. With
+    /// `Updates::Last`, tables hold these changes back until the commit.
     async fn emit(&mut self) -> Result<(), WorkerError> {
         for work in self.tasks.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
@@ -218,8 +219,8 @@ impl Worker {
         self.process.env.spawn.spawn("streams purge", Box::pin(task));
     }
 
-    /// Snapshots state periodically and evicts entries above the memory budget. Call only right
-    /// after a commit.
+    /// Writes the state stores to disk periodically, and evicts their entries from memory when they
+    /// exceed the memory budget. Call only right after a transaction commit.
     pub(super) async fn enforce_memory_budget(&mut self) -> Result<(), WorkerError> {
         let bytes = |worker: &mut Self| -> usize {
             let tasks = worker.tasks.values_mut().filter_map(super::ActiveTask::task);
@@ -251,7 +252,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Snapshots the selected tasks to disk. Call only right after a commit.
+    /// Writes the state stores of the stream tasks that the predicate `of` selects to disk. Call
+    /// only right after a transaction commit.
     pub(super) async fn save(&mut self, of: impl Fn(TaskId) -> bool) -> Result<(), WorkerError> {
         if self.process.state_db.is_none() {
             return Ok(());

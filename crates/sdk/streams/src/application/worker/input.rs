@@ -21,8 +21,9 @@ pub(super) struct Input {
     /// The offset after the last processed record.
     next: Offset,
     committed: Offset,
-    /// Whether this instance has not committed an offset for the partition since it took over the
-    /// task, so that the offset metadata lacks this instance's query address.
+    /// Whether this application instance has yet to commit an offset for the partition since it
+    /// took over the stream task. Until it does, other instances cannot find its HTTP query
+    /// address, which is stored in the offset's metadata.
     is_new: bool,
     /// The input partition's end offset when the task started. The task waits for the records up to
     /// this offset, so that a table is loaded before the stream that joins it.
@@ -81,8 +82,9 @@ impl Inputs {
         self.all.iter().all(|input| input.queue.is_empty())
     }
 
-    /// Stops the task from waiting for the input partitions in which the consumer has reached the
-    /// end offset that the partition had when the task started.
+    /// Checks the consumer's `position` in each input partition against the end offset that the
+    /// partition had when the stream task started. The task no longer waits for a partition that
+    /// has reached that offset.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
         for input in self.all.iter_mut().filter(|input| input.until > Offset::ZERO) {
             if position(&input.partition).is_some_and(|position| position >= input.until) {
@@ -115,7 +117,8 @@ impl Inputs {
         Some((&input.readers, source))
     }
 
-    /// Returns the partitions to pause and the partitions to resume.
+    /// Returns two lists of input partitions: those to pause because too many of their records are
+    /// queued, and those to resume.
     pub(super) fn pauses(&mut self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
         let (mut paused, mut resumed) = (Vec::new(), Vec::new());
         for input in &mut self.all {
@@ -162,7 +165,8 @@ impl Inputs {
         self.all.iter().find(|input| input.topic == *topic).map(|input| input.committed)
     }
 
-    /// Clears the queues and returns the committed offsets to seek to.
+    /// Discards the stream task's queued input records. Returns the committed offset of each input
+    /// partition, to which the consumer must seek.
     pub(super) fn roll_back(&mut self) -> Vec<(TopicPartition, Offset)> {
         let back = self.all.iter_mut().map(|input| {
             input.queue.clear();

@@ -20,7 +20,8 @@ use std::time::Duration;
 const FETCH_BYTES_MAX: i32 = 2 << 20;
 const PARTITION_FETCH_BYTES_MAX: i32 = 256 << 10;
 
-/// The time allowed for revoking a task, which includes a commit and a snapshot.
+/// How long a worker may take to give up a revoked stream task, which includes committing its
+/// transaction and writing its state to disk.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
@@ -83,7 +84,8 @@ fn tasks(ids: &TaskIds) -> BTreeSet<TaskId> {
         .collect()
 }
 
-/// Classifies an error from the streams group coordinator.
+/// Converts an error from the streams group coordinator into the `WorkerError` that says how the
+/// worker recovers.
 fn refused(error: ClientError) -> WorkerError {
     match error.code() {
         Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
@@ -109,7 +111,7 @@ impl Worker {
         place.map_err(|error| WorkerError::Retry(error.to_string()))
     }
 
-    /// Applies a new assignment, if there is one.
+    /// Applies the worker's new assignment of stream tasks, if its group has made one.
     pub(super) async fn apply_assignment(
         &mut self,
         records: &[ConsumerRecord],

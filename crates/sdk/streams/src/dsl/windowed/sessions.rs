@@ -36,8 +36,8 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         self.aggregate(name, || 0, |_, _, count| *count += 1, |_, count, other| *count += other)
     }
 
-    /// Combines the values of each session with `add`, starting from the first value. `name` names
-    /// the state store.
+    /// Reduces the values of each session window to one: the first value is the initial result, and
+    /// `add` combines each later value with it. `name` names the state store.
     pub fn reduce(
         &self,
         name: &str,
@@ -55,8 +55,9 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
         })
     }
 
-    /// Aggregates the records of each session, from `start` with `add`. `merge` combines two
-    /// sessions when a record bridges them. `name` names the state store.
+    /// Aggregates the records of each session window. `start` creates the initial aggregate, and
+    /// `add` adds a record to it. `merge` combines the aggregates of two sessions when a new record
+    /// connects them. `name` names the state store.
     pub fn aggregate<A: Data>(
         &self,
         name: &str,
@@ -90,7 +91,8 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
     }
 }
 
-/// Merges another session's aggregate into the current one.
+/// A function that merges the aggregate of one session window into that of another, when a record
+/// connects the two sessions.
 type Merge<K, A> = dyn Fn(&K, &mut Option<A>, A) + Send + Sync;
 
 /// The store and output of a session aggregation, which several streams can feed.
@@ -125,7 +127,8 @@ impl<K: Data, A: Data> SessionAggregation<K, A> {
         (table, Self { store, out, merge, is_final, gap, retention })
     }
 
-    /// Attaches an operator that aggregates the records of `stream`.
+    /// Adds an operator to the topology that aggregates the records of `stream` into this
+    /// aggregation's session windows.
     pub(in crate::dsl) fn feed<V: Data>(
         &self,
         stream: &Stream<'_, K, V>,
@@ -176,8 +179,8 @@ impl<K: Data, A: Data> SessionAggregation<K, A> {
     }
 }
 
-/// Returns the sessions of `key` within `gap` of the record, as `(end, start, value)` ordered by
-/// end.
+/// Returns the session windows of `key` that a new record joins, because they are within the
+/// inactivity gap of its timestamp. Each is returned as `(end, start, value)`, ordered by end.
 fn joined(
     state: &State,
     id: StoreId,

@@ -15,8 +15,8 @@ use crate::window::Window;
 /// The value of a sliding window: the timestamp of its latest record, and its aggregate.
 type Sum<A> = (i64, A);
 
-/// The sliding windows and records of the same key that lie around a new record, gathered from the
-/// window store.
+/// The information that a sliding window aggregation needs to add a new record: the existing
+/// windows of the same key near the record's timestamp, and the time of the key's previous record.
 struct Neighbours<A> {
     /// The start times of the key's existing sliding windows around the new record.
     starts: Vec<i64>,
@@ -58,7 +58,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.emit_closed(state, first, closed - self.size - 1)
     }
 
-    /// The windows of `key` that start in `from..=to`, latest first.
+    /// Returns the stored sliding windows of `key` whose start time is in `from..=to`, latest
+    /// first.
     fn found(
         &self,
         state: &State,
