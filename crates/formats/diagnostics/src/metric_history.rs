@@ -33,9 +33,9 @@ pub struct MetricSeries {
 /// How to combine several nodes' values for the same minute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Merge {
-    /// Add the values, because each node has a part of the total.
+    /// Add the nodes' metric values, because each node has a part of the total.
     Sum,
-    /// Take the maximum.
+    /// Take the largest of the nodes' metric values.
     Largest,
 }
 
@@ -65,9 +65,9 @@ impl MetricSeries {
     }
 }
 
-/// The per-minute values of many metrics over the last 24 hours. Series that were zero all day are
-/// dropped, and so are the series with the smallest values when there are more series than the
-/// capacity.
+/// The per-minute values of many metrics over the last 24 hours. A series that was zero all day is
+/// dropped. If there are more series than the history's capacity, those with the smallest values
+/// are dropped too.
 #[derive(Debug)]
 pub struct MetricHistory {
     all: BTreeMap<(Subject, &'static str), Series>,

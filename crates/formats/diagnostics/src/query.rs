@@ -8,7 +8,8 @@ const PREFIX: &str = "keld.figures.";
 /// The resource that a diagnostics query or metric series is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Subject {
-    /// The node as a whole. The results of all nodes together describe the cluster.
+    /// The diagnostics subject is the node as a whole. The results of all nodes together describe
+    /// the cluster.
     Cluster,
     /// The topic with this name.
     Topic(String),
@@ -21,16 +22,16 @@ pub enum Subject {
 /// A diagnostics query to a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiagnosticsQuery {
-    /// The size of each topic on the node.
+    /// Asks for the size of each topic on the node.
     Sizes,
-    /// The slowest requests of the last hour.
+    /// Asks for the node's slowest requests of the last hour.
     Slow,
     /// Asks for the last 24 hours of metric history of the given node, topic, group or client.
     MetricSeries(Subject),
     /// Asks the node to sample, starting now, what the clients of a node, topic or group are
     /// waiting for.
     Watch {
-        /// The resource to sample.
+        /// The node, topic or group whose clients' waits are sampled.
         subject: Subject,
         /// The sampling duration, in milliseconds.
         ms: u32,

@@ -60,14 +60,14 @@ pub struct SlowRequest {
     pub host: IpAddr,
     /// The names of the topics in the response to the slow request.
     pub topics: Vec<String>,
-    /// The total latency, including throttling and sending.
+    /// The request's total latency in milliseconds, including throttling and sending the response.
     pub took_ms: f64,
     /// The request's latency by phase, in milliseconds.
     pub spent_ms: LatencyMillis,
 }
 
-/// A [`LatencyBreakdown`](crate::LatencyBreakdown) in milliseconds. A phase that took no time is
-/// `None`.
+/// The phases of a request's latency, as in [`LatencyBreakdown`](crate::LatencyBreakdown), but in
+/// milliseconds. A phase that took no time is `None`.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct LatencyMillis {
     /// Milliseconds that the request was queued behind earlier responses on the same connection.
@@ -99,13 +99,13 @@ pub struct LatencyMillis {
 /// One node's results for a `Watch` diagnostics query, which samples what clients are waiting for.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Profile {
-    /// The actual sampling duration.
+    /// How long the node actually sampled what its clients were waiting for, in milliseconds.
     pub watched_ms: u64,
     /// The sampling results for each partition of the sampled topic that the node leads.
     pub partitions: Vec<PartitionProfile>,
     /// The totals of the requests during the sampling period, by client, API and topic.
     pub clients: Vec<ClientProfile>,
-    /// The sync latency of each of the node's log directories.
+    /// The disk sync (fsync) latency of each of the node's log directories.
     pub disks: Vec<DiskProfile>,
     /// The quotas that are at least half used.
     pub quotas: Vec<QuotaProfile>,
@@ -118,27 +118,29 @@ pub struct PartitionProfile {
     pub partition: i32,
     /// The number of records appended to the partition during the sampling period.
     pub written: i64,
-    /// The log end offset at the last sample.
+    /// The partition's log end offset at the end of the sampling period.
     pub end: i64,
-    /// The high watermark at the last sample.
+    /// The partition's high watermark at the end of the sampling period.
     pub committed: i64,
-    /// The last stable offset at the last sample.
+    /// The partition's last stable offset at the end of the sampling period.
     pub stable: i64,
     /// The number of times that the partition's state was sampled.
     #[serde(rename = "looks")]
     pub samples: u32,
-    /// The number of samples in which an append was waiting to be committed.
+    /// The number of times that sampling the partition found an append waiting to be committed.
     pub awaited: u32,
-    /// The number of samples in which an append was waiting for the leader's disk.
+    /// The number of times that sampling the partition found an append waiting for the leader's
+    /// disk.
     pub disk: u32,
-    /// The number of samples in which an append was waiting for a follower, by the follower's
-    /// broker ID.
+    /// For each follower, by broker ID, the number of times that sampling the partition found an
+    /// append waiting for that follower.
     pub replicas: BTreeMap<i32, u32>,
     /// The milliseconds since each out-of-sync replica was last caught up, if known, by broker ID.
     pub out_of_sync: BTreeMap<i32, Option<i64>>,
 }
 
-/// The totals of one client's requests to one API and topic.
+/// The request count, bytes and latency of one client's requests to one Kafka API and topic during
+/// a sampling period.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClientProfile {
     /// The client ID.
@@ -151,9 +153,9 @@ pub struct ClientProfile {
     pub api: String,
     /// The topic, if the requests named one.
     pub topic: Option<String>,
-    /// The number of requests.
+    /// The number of requests that the client sent during the sampling period.
     pub requests: u64,
-    /// The record bytes written or read.
+    /// The bytes of records that the client produced or fetched during the sampling period.
     pub bytes: u64,
     /// The sum of the latencies of the client's requests, in milliseconds.
     pub took_ms: u64,
@@ -162,7 +164,8 @@ pub struct ClientProfile {
     /// The total time for which the client's requests were throttled, in milliseconds.
     #[serde(rename = "paused_ms")]
     pub throttled_ms: u64,
-    /// The quota that caused the longest throttle; empty if there was none.
+    /// The name of the quota that throttled the client for longest. Empty if the client was not
+    /// throttled.
     pub quota: String,
     /// The limit of the quota that caused the client's longest throttle.
     pub limit: u64,
@@ -173,7 +176,8 @@ pub struct ClientProfile {
 pub struct DiskProfile {
     /// The directory's path.
     pub disk: String,
-    /// The duration of a group commit round, in microseconds.
+    /// The duration of one group commit on this disk (one round of syncing pending writes
+    /// together), in microseconds.
     pub round_us: u64,
 }
 
@@ -191,7 +195,7 @@ pub struct QuotaProfile {
     /// The topic, for a topic quota.
     #[serde(rename = "of_topic")]
     pub topic: Option<String>,
-    /// The limit, in the quota's unit.
+    /// The quota's limit, in the unit of that quota, such as bytes per second.
     pub limit: f64,
     /// The usage as a percentage of the limit. May exceed 100.
     pub percent: f64,
@@ -226,10 +230,10 @@ impl DiagnosticsResponse {
         }
     }
 
-    /// Decodes the response to `query`.
+    /// Decodes a broker's response `lines` to the diagnostics query `query`.
     ///
-    /// An Apache Kafka broker sends no lines. That gives `None` for sizes and watches, and an empty
-    /// list for the other queries.
+    /// An Apache Kafka broker sends no lines. In that case the result is `None` for a `Sizes` or
+    /// `Watch` query, and an empty list for the other queries.
     pub fn parse(query: &DiagnosticsQuery, lines: &[String]) -> Option<Self> {
         Some(match query {
             DiagnosticsQuery::Sizes => {
@@ -281,7 +285,7 @@ fn encode<T: Serialize>(items: &[T]) -> Vec<String> {
     items.iter().map(line).collect()
 }
 
-/// Decodes the lines that have the fields of `T`.
+/// Decodes each JSON line that has the fields of `T`, and skips the other lines.
 fn decode<T: DeserializeOwned>(lines: &[String]) -> Vec<T> {
     lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
@@ -291,7 +295,8 @@ mod tests {
     use super::*;
     use crate::slow_requests::LatencyBreakdown;
 
-    /// Checks that a released query name and its response lines are read and written unchanged.
+    /// Checks that a query name and its response lines, in the format of a released Keld version,
+    /// are decoded and encoded again unchanged.
     fn round_trip(name: &str, released: &[&str]) -> DiagnosticsResponse {
         let query = DiagnosticsQuery::parse(name).expect("a query");
         assert_eq!(query.to_string(), name);

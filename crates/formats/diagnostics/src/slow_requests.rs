@@ -10,7 +10,7 @@ const REQUESTS_PER_API: usize = 10;
 /// The minimum latency for a request to count as slow.
 pub const SLOW_MIN: Duration = Duration::from_millis(1);
 
-/// The maximum number of topic names kept per request.
+/// The maximum number of topic names that the slow request log keeps per request.
 pub const TOPICS_MAX: usize = 10;
 
 /// The maximum length of a client ID or user name, in bytes.
@@ -18,8 +18,8 @@ const NAME_MAX: usize = 200;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The maximum delay between completing a response and a blocked send on its connection. Within
-/// this delay, the slow request log attributes the send time to that response.
+/// The slow request log attributes a blocked socket write to a response only if the write blocked
+/// within this time after the response was ready.
 const UNSENT_MAX: Duration = Duration::from_millis(20);
 
 /// The breakdown of a request's latency.
@@ -47,7 +47,8 @@ pub struct LatencyBreakdown {
 /// A completed request, with its client and latency breakdown.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// A unique key: the connection ID and the arrival time on the node's monotonic clock.
+    /// The request's unique key: the connection ID and the arrival time on the node's monotonic
+    /// clock.
     pub id: (u64, Duration),
     /// The arrival time, in Unix milliseconds.
     pub at_ms: i64,
@@ -112,8 +113,8 @@ impl Request {
 }
 
 impl SlowRequestLog {
-    /// Keeps `request` if it is among the slowest of its API. Returns the latency that the next
-    /// request of that API must reach to be kept.
+    /// Adds `request` to the slow request log if it is among the slowest of its Kafka API. Returns
+    /// the latency that the next request of that API must reach to be added.
     ///
     /// A throttled client is throttled on every request, so only its slowest throttled request is
     /// kept.
@@ -140,7 +141,9 @@ impl SlowRequestLog {
         threshold(kept)
     }
 
-    /// Records that sending a response on `connection` blocked at `since` and took `took`.
+    /// Records that a write to `connection` blocked at the time `since` and took `took`. The time
+    /// is attributed to the slow request whose response was being sent, if the log has that
+    /// request.
     pub fn sent(&mut self, connection: u64, since: Duration, took: Duration) {
         let is_it = |known: &&mut Request| {
             let made = known.id.1 + known.spent.made();
@@ -161,7 +164,7 @@ impl SlowRequestLog {
         self.0.iter_mut().map(sweep).collect()
     }
 
-    /// Returns all kept requests, grouped by API and slowest first.
+    /// Returns all requests in the slow request log, grouped by API and slowest first.
     pub fn all(&self) -> impl Iterator<Item = &Request> {
         self.0.values().flatten()
     }

@@ -16,8 +16,8 @@ use crate::search::Search;
 /// per byte of input grows with that size.
 const PATTERNS_BYTES_MAX: usize = 128 * 1024;
 
-/// The largest record (key plus value) that the broker tests against a search. Parsed as JSON, a
-/// record may take forty times its size.
+/// The largest record (key plus value), in bytes, that the broker tests against a client's fetch
+/// filter. Parsed as JSON, a record may take forty times its size in memory.
 const RECORD_BYTES_MAX: usize = 256 * 1024;
 
 /// Applies a client's untrusted record search to the batches of one partition, so that the broker
@@ -31,8 +31,8 @@ pub struct BatchFilter {
 }
 
 impl BatchFilter {
-    /// The largest batch that the filter scans, whether measured as stored or decompressed. It is
-    /// twice the size that producers create.
+    /// The size in bytes of the largest record batch that the fetch filter scans, whether measured
+    /// as stored or decompressed. The limit is twice the size of the batches that producers create.
     pub const BATCH_BYTES_MAX: usize = 2 << 20;
 
     /// Compiles a filter from regular expressions and conditions. Returns `None` if any is invalid
@@ -50,13 +50,15 @@ impl BatchFilter {
         Some(Self { search, partition, offsets, scratch: Vec::new() })
     }
 
-    /// Whether a batch starts after the requested offset range.
+    /// Whether a record batch starts after the offset range that the client asked the broker to
+    /// filter.
     pub fn is_behind(&self, header: &BatchHeader) -> bool {
         header.base_offset >= self.offsets.end
     }
 
-    /// Tests a batch against the search. Returns the number of bytes scanned if no record matches
-    /// and the broker can omit the batch, or `None` if it must send the batch.
+    /// Tests whether the broker can omit a record batch from a filtered fetch because no record
+    /// matches. If so, returns the number of bytes scanned. Returns `None` if the broker must send
+    /// the batch.
     pub fn leaves_out(&mut self, header: &BatchHeader, batch: &[u8]) -> Option<usize> {
         let payload = batch.get(HEADER_LENGTH..)?;
         let is_whole =

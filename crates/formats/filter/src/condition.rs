@@ -22,7 +22,7 @@ use serde_json::Value;
 
 use crate::json_path::JsonPath;
 
-/// The maximum nesting depth, which bounds stack use.
+/// The maximum nesting depth of a filter expression, which bounds stack use.
 const DEPTH_MAX: usize = 100;
 
 /// The names by which a filter condition refers to the parts of a record, such as `key` and
@@ -60,7 +60,7 @@ pub enum Content<'a> {
     Nothing,
     /// Raw bytes, as stored in a topic.
     Bytes(&'a [u8]),
-    /// JSON that has already been parsed.
+    /// A record value that has already been parsed as JSON.
     Json(&'a Value),
 }
 
@@ -148,7 +148,8 @@ impl Number {
     }
 }
 
-/// The value of a record part during evaluation.
+/// The value of one part of a record, such as its key, offset or a JSON field, while a filter
+/// condition is evaluated.
 enum PartValue<'a> {
     Nothing,
     Bytes(&'a [u8]),
@@ -156,7 +157,8 @@ enum PartValue<'a> {
     Number(i64),
 }
 
-/// A record under evaluation. Its JSON is parsed lazily, at most once.
+/// A record against which a filter condition is being evaluated. Its JSON is parsed lazily, at most
+/// once.
 struct LazyRecord<'a, 'b> {
     parts: &'a RecordView<'b>,
     key: OnceCell<Value>,
@@ -285,7 +287,7 @@ impl InvalidCondition {
 }
 
 impl Condition {
-    /// Parses a condition.
+    /// Parses the text of a record filter condition.
     pub fn parse(text: &str, ignore_case: bool) -> Result<Self, InvalidCondition> {
         Self::parse_with(text, RegexOptions::new(ignore_case))
     }
@@ -371,7 +373,8 @@ enum Token {
     /// An operator such as `=`, `!=` or `~`.
     Sign(String),
     Word(String),
-    /// A quoted string, which is never a name, a number or `null`.
+    /// A quoted string token in a filter condition. It is never interpreted as a name, a number or
+    /// `null`.
     Text(String),
 }
 

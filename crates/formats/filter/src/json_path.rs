@@ -117,8 +117,8 @@ fn shown(step: &Segment) -> String {
     }
 }
 
-/// The candidate field names for the leading segments (`a`, `a.b`, and so on), each with the
-/// remaining segments.
+/// Returns each field name that the leading segments of a dotted JSON path could spell (`a`, `a.b`,
+/// and so on), together with the segments that remain after that name.
 fn members(steps: &[Segment]) -> impl Iterator<Item = (String, &[Segment])> {
     let mut name = String::new();
     let fields = steps.iter().enumerate().map_while(|(at, step)| match step {
@@ -148,8 +148,8 @@ fn find<'a>(value: &'a Value, steps: &[Segment]) -> Option<&'a Value> {
     }
 }
 
-/// Works out which dots in a path are part of a field name in `value`, and returns the path with
-/// one segment per actual field or index.
+/// Resolves a dotted JSON path against `value`, whose field names may themselves contain dots.
+/// Returns the path with one segment per actual field or array index.
 fn located(value: &Value, steps: &[Segment]) -> Option<Vec<Segment>> {
     let before = |step: Segment, mut rest: Vec<Segment>| {
         rest.insert(0, step);

@@ -10,9 +10,9 @@ use regex::bytes::Regex;
 
 use crate::condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
 
-/// Regex syntax that may be an anchor or word boundary. A pattern that contains it is tested only
-/// against single records, not a whole batch's bytes, so false positives such as `^` in `[^a]` cost
-/// only speed.
+/// Regex syntax that may be an anchor or word boundary. A pattern that contains any of these
+/// strings is tested only against single records, not against a whole batch's bytes. A false
+/// positive, such as the `^` in `[^a]`, only makes the search slower.
 const LOOKS_AROUND: [&str; 8] = ["^", "$", "\\b", "\\B", "\\A", "\\z", "\\<", "\\>"];
 
 /// A record search. A record must match all patterns and conditions.
@@ -25,7 +25,8 @@ pub struct Search {
     conditions: Vec<Condition>,
 }
 
-/// The result of scanning the bytes of a batch.
+/// The result of testing a search's regular expressions against the raw bytes of a whole record
+/// batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchScan {
     /// The number of bytes scanned.

@@ -16,19 +16,23 @@ const THOUSAND: i32 = 1_000;
 /// leaders; this limit leaves room for 147 million elections.
 pub(crate) const MIRROR_EPOCH_MAX: i32 = 2_000 * MILLION;
 
-/// The lowest leader epoch for a mirror in `cluster` whose source is in epoch `source`.
+/// Returns the lowest leader epoch that a mirror topic in `cluster` may use when its source topic
+/// is in leader epoch `source`. The result lies in the next block of a million epochs above
+/// `source`.
 pub fn epoch_above(source: LeaderEpoch, cluster: &str) -> LeaderEpoch {
     let above = (source.get().max(0) / MILLION).saturating_add(1).saturating_mul(MILLION);
     LeaderEpoch::new(above.saturating_add(cluster_offset(cluster)))
 }
 
-/// Whether a partition in this leader epoch is or was a mirror.
+/// Whether a partition with leader epoch `leader` is or was a cluster link's mirror. Mirrors use
+/// leader epochs of one million and above.
 pub fn has_epochs_of_mirrors(leader: LeaderEpoch) -> bool {
     leader.get() >= MILLION
 }
 
-/// The lowest epoch of batches that `cluster` wrote since the last failover of a partition that is now
-/// in epoch `leader`. `None` if the partition never was a mirror.
+/// Returns the lowest leader epoch of the batches that `cluster` itself wrote to a former mirror
+/// partition since its last failover. `leader` is the partition's current leader epoch. Returns
+/// `None` if the partition never was a mirror.
 pub fn own_epochs(leader: LeaderEpoch, cluster: &str) -> Option<LeaderEpoch> {
     let least = LeaderEpoch::new(
         (leader.get() / MILLION * MILLION).saturating_add(cluster_offset(cluster)),
@@ -36,8 +40,8 @@ pub fn own_epochs(leader: LeaderEpoch, cluster: &str) -> Option<LeaderEpoch> {
     (has_epochs_of_mirrors(leader) && least <= leader).then_some(least)
 }
 
-/// The start of the range of a thousand leader epochs that `cluster` uses within each block of a
-/// million epochs. Derived from a hash of the cluster ID.
+/// Returns where the leader epochs reserved for `cluster` begin within each block of a million
+/// epochs. Each cluster uses a range of a thousand epochs, chosen by a hash of its cluster ID.
 fn cluster_offset(cluster: &str) -> i32 {
     // FNV-1a.
     let hash = cluster

@@ -11,19 +11,21 @@
 use crate::report::field;
 use std::collections::BTreeMap;
 
-/// The hidden config name that, in a DescribeConfigs request, makes a broker compare its partitions
-/// of `topic` with the source cluster of `link`.
+/// Builds the pseudo config name with which a DescribeConfigs request asks a broker for a failback
+/// check. The broker then compares its partitions of `topic` with the source cluster of the cluster
+/// link `link`.
 pub fn history_option(link: &str, topic: &str) -> String {
     format!("keld.link.{link}.history.{topic}")
 }
 
-/// How a local partition relates to the source's partition of the same name.
+/// The result of comparing a local partition's log with the partition of the same name in a cluster
+/// link's source cluster, before a failback.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum History {
     /// The local and the source partition have the same record at the same offset and leader epoch.
     Shared,
-    /// The local and the source partition have no record that can be compared, but the local log is
-    /// empty or one of the two was a mirror before.
+    /// The local partition may mirror the source partition although they have no record that can be
+    /// compared: the local log is empty, or one of the two partitions was a mirror before.
     Compatible,
     /// The local and the source partition have no record that can be compared, and neither was ever
     /// a mirror.
@@ -63,9 +65,9 @@ impl History {
         Some((index, verdict))
     }
 
-    /// Combines the results of comparing each of a topic's `partitions` partitions with its source
-    /// into one result. One conflict decides the result; otherwise one shared record shows that the
-    /// topics are related.
+    /// Combines the per-partition results of comparing a topic with its source topic into one
+    /// result. `partitions` is the partition count. The first result in this order that any
+    /// partition has wins: `Conflict`, `Unknown`, `Shared`, `Disjoint`, `Compatible`.
     pub fn of_topic(partitions: i32, verdicts: &BTreeMap<i32, Self>) -> Self {
         let unreported = Self::Unknown("its leader in this cluster does not respond".to_owned());
         let rank = |verdict: &Self| match verdict {

@@ -65,14 +65,16 @@ pub struct SourceLeader {
 pub enum Unconfirmed {
     /// A broker that is listed as alive did not answer.
     NoAnswer(BrokerId),
-    /// A broker does not know the topic, or knows another topic of that name.
+    /// This broker of the source cluster does not know the mirrored topic, or has a different topic
+    /// of the same name.
     OtherTopic(BrokerId),
     /// This source broker reports a different leader epoch for the partition.
     OtherEpoch(BrokerId),
     /// The source topic has more partitions than the mirror topic. Holds the source's partition
     /// count.
     MorePartitions(usize),
-    /// These replicas are down, and may have elected a leader among themselves.
+    /// These replicas of the source partition are unreachable, and may have elected a new leader
+    /// among themselves.
     ReplicasDown(Vec<BrokerId>),
 }
 
@@ -119,9 +121,10 @@ impl SourceViews {
         Self { views, silent }
     }
 
-    /// Checks that no leader other than `leader` had acknowledged a record when the round of
-    /// Metadata requests began, and that a mirror with `partitions` partitions covers the whole
-    /// source topic.
+    /// Uses the source brokers' Metadata responses to confirm that `leader` still led the source
+    /// partition when the requests were sent, so that no newer leader had acknowledged a record.
+    /// Also checks that the source topic has no more than `partitions` partitions, the mirror's
+    /// count.
     pub fn confirm(&self, leader: &SourceLeader, partitions: usize) -> Result<(), Unconfirmed> {
         let own = self.views.get(&leader.broker).ok_or(Unconfirmed::NoAnswer(leader.broker))?;
         let led = check_view(leader.broker, own, leader, partitions)?;
@@ -175,7 +178,8 @@ mod tests {
         ids.iter().copied().map(BrokerId::new).collect()
     }
 
-    /// A view of `orders-0`, which has replicas on brokers 1, 2 and 3.
+    /// Builds a source broker's Metadata response for the partition `orders-0`, which has replicas
+    /// on brokers 1, 2 and 3.
     fn view(alive: &[i32], epoch: i32, isr: &[i32]) -> BrokerView {
         let partition = PartitionView {
             leader_epoch: LeaderEpoch::new(epoch),
@@ -192,7 +196,8 @@ mod tests {
         }
     }
 
-    /// Asks whether broker 1 still leads in epoch 5. Brokers 1, 2, ... sent `views`.
+    /// Checks whether broker 1 still leads in epoch 5. `views` holds the Metadata responses of
+    /// brokers 1, 2 and so on, in order.
     fn confirm(views: &[&BrokerView]) -> Result<(), Unconfirmed> {
         let leader = SourceLeader {
             topic: TopicName::new("orders"),

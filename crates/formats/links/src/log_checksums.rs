@@ -64,7 +64,7 @@ pub struct DigestedBatch {
     pub computed: u32,
 }
 
-/// The checksums of a log, by offset range.
+/// The checksums of a partition's log, one per fixed-length range of offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Digest {
     /// The checksum of each offset range, keyed by the range's first offset divided by the range
@@ -100,12 +100,13 @@ impl DigestQuery {
 }
 
 impl Digest {
-    /// An empty digest that starts at `from`, with `each` offsets per range.
+    /// Creates an empty set of log checksums that starts at offset `from`. Each checksum will cover
+    /// `each` offsets.
     pub fn new(from: Offset, each: i64) -> Self {
         Self { stretches: BTreeMap::new(), next: from, damage: None, each: each.max(1) }
     }
 
-    /// Whether the digest has as many ranges as one response may hold.
+    /// Whether this set of log checksums has as many offset ranges as one broker response may hold.
     pub fn is_full(&self) -> bool {
         self.stretches.len() >= STRETCHES_MAX
     }
@@ -123,7 +124,7 @@ impl Digest {
         self.next = last.next();
     }
 
-    /// Encodes the digest as response lines.
+    /// Encodes the log checksums as the text lines of a broker's response.
     pub fn lines(&self) -> Vec<String> {
         let stretches = self.stretches.iter().map(|(number, RangeChecksum { records, sum })| {
             format!("stretch\t{number}\t{records}\t{sum:016x}")
@@ -135,8 +136,9 @@ impl Digest {
         stretches.chain([next]).chain(damage).collect()
     }
 
-    /// Merges a broker's response to a query that started at [`Self::next`]. Returns false if the
-    /// response has no digest: the broker lacks the log, or is not a Keld broker.
+    /// Adds the log checksums in a broker's response `lines` to this set. The query must have
+    /// started at offset [`Self::next`]. Returns `false` if the response has no checksums, because
+    /// the broker lacks the log or is not a Keld broker.
     pub fn take(&mut self, lines: &[String]) -> bool {
         let mut is_answered = false;
         for line in lines {

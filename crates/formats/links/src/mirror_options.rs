@@ -17,14 +17,15 @@ pub const MIRROR_EPOCH: &str = "keld.mirror.epoch";
 /// The topic options that mark a topic as a mirror. A failover removes them.
 pub const MIRROR_OPTIONS: [&str; 3] = [MIRROR_LINK, MIRROR_SOURCE_ID, MIRROR_EPOCH];
 
-/// A topic's mirror options, parsed.
+/// The parsed `keld.mirror.*` topic options, which mark a topic as the mirror of a cluster link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marks {
     /// The name of the cluster link that mirrors into the topic. `None` for a writable topic.
     pub link: Option<String>,
     /// The id that the source topic had when mirroring began.
     pub source_id: Option<TopicId>,
-    /// The lowest leader epoch in which this cluster leads the topic. All mirrored batches are older.
+    /// The lowest leader epoch in which this cluster leads the mirror topic. All batches copied
+    /// from the source cluster have lower epochs.
     pub epoch_min: LeaderEpoch,
 }
 
@@ -44,21 +45,24 @@ impl Marks {
     }
 }
 
-/// The value of a mirror option, unless it is absent or has its default.
+/// Returns the trimmed value of the `keld.mirror.*` topic option `name`, or `None` if the option is
+/// absent or has its default value.
 fn mark<'a>(options: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
     options.get(name).map(|value| value.trim()).filter(|value| sets_mark(name, value))
 }
 
-/// Whether `option` is a mirror option and `value` is not its default.
+/// Whether `option` is one of the `keld.mirror.*` topic options and `value` is not its default.
 pub fn sets_mark(option: &str, value: &str) -> bool {
     let value = value.trim();
     let is_default = value.is_empty() || (option == MIRROR_EPOCH && value == "0");
     MIRROR_OPTIONS.contains(&option) && !is_default
 }
 
-/// Validates the mirror options that differ between `before` and `after`, the overrides of `topic`.
+/// Validates the changed `keld.mirror.*` options of `topic`. `before` and `after` are the topic's
+/// config overrides before and after the change.
 ///
-/// Unchanged values pass, so a topic stored by a version without this check can still be altered.
+/// Unchanged values pass, so a topic stored by a Keld version without this check can still be
+/// altered.
 pub fn validate_marks(
     topic: &TopicName,
     before: &BTreeMap<String, String>,
@@ -88,12 +92,14 @@ pub fn validate_marks(
     Ok(())
 }
 
-/// Whether an option belongs to a link or a mirror. Tools must not copy or remove such options.
+/// Whether a config option belongs to a cluster link or a mirror topic. Code that copies or removes
+/// configs must leave such options alone.
 pub fn is_link_option(option: &str) -> bool {
     option.starts_with("keld.link.") || option.starts_with("keld.mirror.")
 }
 
-/// Whether links skip a topic: Kafka's internal topics and all others that start with `__`.
+/// Whether a topic is internal to its cluster, so that cluster links never mirror it. This covers
+/// Kafka's internal topics and all others that start with `__`.
 pub fn is_cluster_internal(topic: &TopicName) -> bool {
     topic.as_str().starts_with("__")
 }

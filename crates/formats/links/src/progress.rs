@@ -8,11 +8,13 @@ use keld_types::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The maximum number of confirmed source end offsets that are remembered while a mirror catches
-/// up. Beyond this, every second one is dropped, which only makes the reported time lag coarser.
+/// The maximum number of confirmed source end offsets that a lagging mirror partition remembers in
+/// order to compute its lag in time. Beyond this number, every second offset is dropped, which only
+/// makes the reported lag coarser.
 const PENDING_MAX: usize = 32;
 
-/// The source leader's log end offset, confirmed by the other source brokers.
+/// The log end offset of a mirrored partition in the source cluster, at a time when the other
+/// source brokers confirmed that the reporting broker was still the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Confirmation {
     /// When the requests to confirm the source's log end offset were sent. Every record that the
@@ -30,12 +32,14 @@ pub struct Confirmation {
 /// The replication progress of one mirror partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// The high watermark in the last fetch response.
+    /// The source partition's high watermark, from the last fetch response that the mirror
+    /// received.
     fetched_end: Option<Offset>,
     /// The source's leader epoch in which the mirror's last fetch found no log divergence. `None`
     /// after a failed fetch.
     matched_epoch: Option<LeaderEpoch>,
-    /// When the source last answered a fetch, or tracking began.
+    /// When the source cluster last answered the mirror's fetch. Before the first response, the
+    /// time when progress tracking began.
     answered: Duration,
     /// The source leader's log end offset as the other source brokers last confirmed it. `None` if
     /// the last attempt failed.
@@ -43,8 +47,8 @@ pub struct Progress {
     /// The confirmed source end offsets that the mirror's high watermark has not reached yet,
     /// oldest first.
     pending: VecDeque<Confirmation>,
-    /// The time of the newest confirmed source end offset that the mirror's high watermark has
-    /// reached.
+    /// A time up to which the mirror is known to be complete: when the source cluster confirmed the
+    /// newest end offset that the mirror's high watermark has since reached.
     complete: Option<Duration>,
 }
 
@@ -74,7 +78,8 @@ impl Progress {
         self.matched_epoch = None;
     }
 
-    /// The high watermark in the last fetch response.
+    /// Returns the source partition's high watermark from the last fetch response that the mirror
+    /// received.
     pub fn fetched_end(&self) -> Option<Offset> {
         self.fetched_end
     }
@@ -102,13 +107,15 @@ impl Progress {
         }
     }
 
-    /// The highest end offset that the source has reported: a lower bound of its real end.
+    /// Returns the highest end offset that the source cluster has reported for the mirrored
+    /// partition. The real end offset may be higher.
     pub fn source_end(&self) -> Option<Offset> {
         self.fetched_end.max(self.latest.map(|latest| latest.end))
     }
 
-    /// The age of the confirmation behind [`source_end`](Self::source_end); `None` unless the source
-    /// currently answers and confirms its leader.
+    /// Returns how long ago the source cluster confirmed the end offset in
+    /// [`source_end`](Self::source_end). Returns `None` if that confirmation has expired, or if the
+    /// mirror is not currently fetching from the confirmed leader.
     pub fn confirmation_age(&self, now: Duration) -> Option<Duration> {
         let latest = self.latest?;
         let is_current = now <= latest.expires && Some(latest.epoch) == self.matched_epoch;
@@ -121,7 +128,7 @@ impl Progress {
         self.complete.map(|complete| now.saturating_sub(complete))
     }
 
-    /// How long ago the source last answered a fetch.
+    /// Returns how long ago the source cluster last answered a fetch for this mirror partition.
     pub fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(self.answered)
     }

@@ -17,9 +17,10 @@ use std::time::Duration;
 /// A condition that keeps `keld link promote` from making mirror topics writable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Blocker {
-    /// The link is not active, or a broker of this cluster does not report on it.
+    /// Promotion is blocked because the cluster link is not active, or because a broker of this
+    /// cluster sent no status report on the link.
     Link(String),
-    /// A topic cannot be mirrored.
+    /// Promotion is blocked because the cluster link cannot mirror a topic.
     Topic {
         /// The topic's name in this cluster.
         name: String,
@@ -36,11 +37,14 @@ pub enum Blocker {
     /// An end offset of the named topic has moved in the source cluster, so the topic is still
     /// being written there.
     SourceWritten(String),
-    /// The next sync of topics and their settings has not finished.
+    /// Promotion is waiting for the cluster link's next sync of topics and their settings from the
+    /// source cluster.
     TopicSync,
-    /// The next sync of group offsets has not finished.
+    /// Promotion is waiting for the cluster link's next sync of consumer group offsets from the
+    /// source cluster.
     GroupSync,
-    /// A group's offsets cannot be synced.
+    /// Promotion is blocked because a consumer group's offsets cannot be synced from the source
+    /// cluster.
     Group {
         /// The group id.
         name: String,
@@ -85,7 +89,7 @@ impl fmt::Display for Blocker {
 /// The state of one run of `keld link promote`.
 #[derive(Clone, Debug)]
 pub struct Promotion {
-    /// The topics to promote; empty for all mirrors of the link.
+    /// The mirror topics to make writable. Empty means all mirror topics of the cluster link.
     named: BTreeSet<String>,
     /// The source cluster's end offsets in the previously observed link status, by topic and
     /// partition index.
@@ -93,19 +97,20 @@ pub struct Promotion {
     /// The time since which every mirror partition has had all records up to the source's unchanged
     /// end offsets.
     complete_since: Option<Duration>,
-    /// When the promotion first saw that topics and group offsets had been synced after the mirrors
-    /// caught up.
+    /// When `keld link promote` first saw that topics and group offsets had been synced from the
+    /// source cluster after the mirror topics had caught up.
     synced_since: Option<Duration>,
 }
 
 impl Promotion {
-    /// Starts promoting `topics`, or all mirrors of the link if there are none.
+    /// Starts a promotion, which makes the mirror topics in `topics` writable. An empty set selects
+    /// all mirror topics of the cluster link.
     pub fn new(topics: BTreeSet<String>) -> Self {
         Self { named: topics, ends: BTreeMap::new(), complete_since: None, synced_since: None }
     }
 
-    /// The topics that the promotion covers. Without named topics this includes mirrors that were
-    /// created while it waited.
+    /// Returns the mirror topics that the promotion will make writable. If the user named no
+    /// topics, these are all mirrors in `status`, including any created since the promotion began.
     pub fn topics(&self, status: &LinkStatus) -> BTreeSet<String> {
         match self.named.is_empty() {
             true => status.mirrors.keys().cloned().collect(),
@@ -205,7 +210,8 @@ impl Promotion {
         blockers
     }
 
-    /// The problems of groups that may have offsets on the promoted topics.
+    /// Returns a promotion blocker for each consumer group whose offset sync has failed and that
+    /// may have offsets on the topics being promoted.
     fn group_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
         let relevant = status.group_problems.iter().filter(|(_, problem)| {
             problem.topics.is_empty() || problem.topics.iter().any(|topic| self.covers(topic))
@@ -224,7 +230,8 @@ mod tests {
     use crate::report::{Report, TopicProblem};
     use crate::status::tests::{complete, link, merged};
 
-    /// Observes one status per second, and returns the blockers after each, as text.
+    /// Feeds `statuses` to a promotion one second apart, and returns the conditions that block the
+    /// promotion after each status, as text.
     fn observe(named: &[&str], statuses: &[LinkStatus]) -> Vec<String> {
         let mut promotion = Promotion::new(named.iter().map(|name| (*name).to_owned()).collect());
         let each = (100..).zip(statuses).map(|(second, status)| {

@@ -10,8 +10,8 @@ use keld_types::TopicName;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A query about cluster links or mirrored logs to one broker. `Display` gives the hidden config
-/// name that carries the query in a DescribeConfigs request.
+/// A query to one broker about cluster links or mirrored logs. The query is sent as a pseudo config
+/// name in a DescribeConfigs request, and `Display` produces that name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LinkQuery {
     /// Asks for the broker's status report on a cluster link.
@@ -19,14 +19,15 @@ pub enum LinkQuery {
         /// The link name.
         link: String,
     },
-    /// Compares the partitions of a topic that the broker leads with the link's source.
+    /// Asks the broker to compare the partitions of a topic that it leads with the same partitions
+    /// in the cluster link's source cluster.
     History {
         /// The link name.
         link: String,
         /// The local topic.
         topic: TopicName,
     },
-    /// The checksums of the broker's replica of a partition.
+    /// Asks for the log checksums of the broker's replica of a partition.
     Digest(DigestQuery),
 }
 
@@ -43,8 +44,8 @@ pub enum LinkResponse {
 }
 
 impl LinkQuery {
-    /// Parses a link query from the hidden config name that encodes it. Returns `None` for any
-    /// other name.
+    /// Parses a cluster link query from the pseudo config name that carries it in a DescribeConfigs
+    /// request. Returns `None` for any other name.
     pub fn parse(name: &str) -> Option<Self> {
         let Some(rest) = name.strip_prefix("keld.link.") else {
             return DigestQuery::parse(name).map(Self::Digest);
@@ -82,8 +83,9 @@ impl LinkResponse {
         }
     }
 
-    /// Decodes the response to `query`, skipping unknown lines. Returns `None` if a digest is
-    /// missing or malformed.
+    /// Decodes a broker's response `lines` to the cluster link query `query`, skipping unknown
+    /// lines. Returns `None` if the query asked for log checksums and they are missing or
+    /// malformed.
     pub fn parse(query: &LinkQuery, lines: &[String]) -> Option<Self> {
         let each = lines.iter().map(String::as_str);
         match query {

@@ -19,13 +19,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// The hidden config name that, in a DescribeConfigs request, makes a broker return its status
-/// report on `link`.
+/// Builds the pseudo config name with which a DescribeConfigs request asks a broker for its status
+/// report on the cluster link `link`.
 pub fn status_option(link: &str) -> String {
     format!("keld.link.{link}.status")
 }
 
-/// The state of a link on one broker, from best to worst.
+/// The state of a cluster link on one broker. The variants are ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LinkState {
     /// The link's source cluster responds to requests.
@@ -34,7 +34,8 @@ pub enum LinkState {
     Paused,
     /// The link's source cluster has not responded yet.
     Connecting,
-    /// The source does not answer, or is not the cluster that the link was created for.
+    /// The cluster link's source cluster does not answer, or is not the cluster that the link was
+    /// created for.
     Failed,
 }
 
@@ -65,27 +66,29 @@ pub struct PartitionReport {
     pub topic: String,
     /// The partition index.
     pub index: i32,
-    /// The last end offset that the source reported.
+    /// The mirrored partition's end offset in the source cluster, as that cluster last reported it.
     pub source_end: Option<i64>,
     /// The mirror's high watermark.
     pub end: Option<i64>,
     /// The mirror's lag in time: every record that the source acknowledged longer ago than this is
     /// committed in the mirror.
     pub lag: Option<Duration>,
-    /// How long ago the source confirmed its end offset; `None` unless it currently does.
+    /// How long ago the source cluster confirmed the mirrored partition's end offset. `None` if
+    /// there is no current confirmation.
     pub confirmation_age: Option<Duration>,
     /// The first offset of the oldest transaction that is open in the mirror.
     pub open_transaction: Option<i64>,
     /// The bytes fetched from the source cluster since this broker became the mirror partition's
     /// leader.
     pub bytes: i64,
-    /// A message that says why the partition is not mirrored or its source end offset is not
-    /// confirmed, and which records the partition lost. Empty if there is no problem.
+    /// A description of the mirror partition's problem, or empty if there is none. It may say why
+    /// the partition is not mirrored, why the source's end offset is not confirmed, or which
+    /// records the partition lost.
     pub problem: String,
 }
 
 impl PartitionReport {
-    /// A partition about which nothing is known, because of `problem`.
+    /// Creates the report for a mirror partition whose state is unknown. `problem` says why.
     pub fn unknown(topic: &str, index: i32, problem: &str) -> Self {
         Self {
             topic: topic.to_owned(),
@@ -122,9 +125,10 @@ pub enum ProblemKind {
     /// A writable local topic already has the mirror's name, as after a promotion. A failback can
     /// turn that topic into a mirror.
     Taken,
-    /// The link leaves the topic out on purpose.
+    /// The cluster link deliberately does not mirror the topic.
     Skipped,
-    /// The link should mirror the topic and cannot. Blocks a promotion.
+    /// The cluster link should mirror the topic but cannot. This problem blocks
+    /// `keld link promote`.
     Failed,
 }
 
@@ -164,7 +168,7 @@ impl fmt::Display for GroupProblem {
 /// One line of a broker's status report on a cluster link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
-    /// The link as a whole.
+    /// The status of the cluster link as a whole, on the reporting broker.
     Link {
         /// The cluster link's state on the reporting broker.
         state: LinkState,
@@ -175,10 +179,10 @@ pub enum Report {
         /// How long ago this broker began its last complete sync of topics and their settings. Only
         /// the broker that manages the link's topics reports it.
         topics_age: Option<Duration>,
-        /// Why the link does not work; may be empty.
+        /// The reason why the cluster link does not work. May be empty.
         problem: String,
     },
-    /// A mirror topic, as this broker's metadata has it.
+    /// One of the cluster link's mirror topics, according to the reporting broker's metadata.
     Mirror {
         /// The name of the mirror topic.
         topic: String,
@@ -192,16 +196,17 @@ pub enum Report {
         /// The reason why the topic is not mirrored, or not completely.
         problem: TopicProblem,
     },
-    /// A group whose offsets are not synced.
+    /// A consumer group whose offsets the cluster link has failed to sync from the source cluster.
     Group {
         /// The group id.
         name: String,
         /// The reason why the group's offsets are not synced from the source cluster.
         problem: GroupProblem,
     },
-    /// A mirror partition.
+    /// The state and lag of one partition that the cluster link mirrors.
     Partition(PartitionReport),
-    /// A topic that was promoted or failed over while this broker led a partition of it.
+    /// A former mirror topic that became writable, by promotion or failover, while the reporting
+    /// broker led one of its partitions.
     Failover {
         /// The name of the topic that was promoted or failed over.
         topic: String,
@@ -264,7 +269,8 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Parses a line; `None` for a line that this version does not know.
+    /// Parses one line of a broker's status report on a cluster link. Returns `None` for a line
+    /// that this version does not know.
     pub fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split('\t').collect();
         let offset = |field: &str| field.parse::<i64>().ok().filter(|offset| *offset >= 0);

@@ -24,7 +24,7 @@ pub struct Lag {
 }
 
 impl Lag {
-    /// Nothing is known about the lag.
+    /// The value for a mirror whose lag behind the source cluster is unknown.
     pub const UNKNOWN: Self = Self { records: None, records_min: 0, time: None };
 
     /// Adds up the lag of `partitions`.
@@ -47,7 +47,7 @@ impl Lag {
     }
 }
 
-/// A time in seconds, without the digits below a millisecond.
+/// Converts a duration to seconds, truncated to whole milliseconds.
 pub fn seconds(time: Duration) -> f64 {
     (time.as_secs_f64() * 1e3).round() / 1e3
 }
@@ -93,7 +93,8 @@ pub struct LinkStatus {
     pub groups_age: Option<Duration>,
     /// Groups whose offsets are not synced, with the reason.
     pub group_problems: BTreeMap<String, GroupProblem>,
-    /// The age of the last complete sync of topics and their settings.
+    /// How long ago the cluster link last completely synced topics and their settings from the
+    /// source cluster.
     pub topics_age: Option<Duration>,
     /// Topics that are not mirrored, or not completely.
     pub topic_problems: BTreeMap<String, TopicProblem>,
@@ -104,8 +105,9 @@ pub struct LinkStatus {
 }
 
 impl LinkStatus {
-    /// Merges each broker's report, or the reason why it sent none. `partition_counts` has the
-    /// link's mirrors as the caller's metadata shows them; reports may add to it.
+    /// Merges the brokers' reports on a cluster link into one status. Each broker contributes its
+    /// report or the reason why it sent none. `partition_counts` lists the link's mirror topics
+    /// according to the caller's metadata, and the reports may add more.
     pub fn merge(
         mut partition_counts: BTreeMap<String, i32>,
         reports: impl IntoIterator<Item = (BrokerId, Result<Vec<Report>, String>)>,
@@ -201,13 +203,15 @@ impl LinkStatus {
         self.mirrors.values().flat_map(BTreeMap::values)
     }
 
-    /// The lag of one mirror; unknown for a topic that is not a mirror.
+    /// Returns how far the mirror topic `topic` lags behind its source. The lag is unknown if
+    /// `topic` is not a mirror.
     pub fn topic_lag(&self, topic: &str) -> Lag {
         self.mirrors.get(topic).map_or(Lag::UNKNOWN, |partitions| Lag::of(partitions.values()))
     }
 
-    /// The lag of the whole link. It is unknown while a topic that should be mirrored is not. A link
-    /// without mirrors has no lag only if it has seen the source's topics.
+    /// Returns the total lag of all mirror topics of the cluster link. The lag is unknown if the
+    /// link failed to create a mirror that it should have. A link without mirrors reports zero lag
+    /// only if it is active and has synced the source's topic list.
     pub fn lag(&self) -> Lag {
         let lag = Lag::of(self.partitions());
         let is_synced = self.state == LinkState::Active && self.topics_age.is_some();
@@ -225,7 +229,8 @@ impl LinkStatus {
 pub(crate) mod tests {
     use super::*;
 
-    /// An active link whose last syncs began `age_ms` ago.
+    /// Builds the report of an active cluster link whose last topic and group offset syncs began
+    /// `age_ms` milliseconds ago.
     pub(crate) fn link(age_ms: u64) -> Report {
         let age = Some(Duration::from_millis(age_ms));
         Report::Link {
@@ -237,7 +242,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// A partition of `orders` that was confirmed complete at offset `end`, `age_ms` ago.
+    /// Builds the report of a mirror partition of `orders` that has all records up to the source's
+    /// end offset `end`, confirmed `age_ms` milliseconds ago.
     pub(crate) fn complete(index: i32, end: i64, age_ms: u64) -> PartitionReport {
         let age = Some(Duration::from_millis(age_ms));
         PartitionReport {
@@ -249,7 +255,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// The status that one broker's `lines` give for `orders` with `partitions` partitions.
+    /// Builds a cluster link's status from one broker's report `lines`. The link has one mirror
+    /// topic, `orders`, with `partitions` partitions.
     pub(crate) fn merged(partitions: i32, lines: Vec<Report>) -> LinkStatus {
         let counts = BTreeMap::from([("orders".to_owned(), partitions)]);
         LinkStatus::merge(counts, [(BrokerId::new(1), Ok(lines))])

@@ -19,7 +19,8 @@ pub struct SourceTopic {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A local topic that is a mirror of the link, or has a name that a mirror would need.
+/// A topic in this cluster that is either a mirror of the cluster link, or occupies a name that one
+/// of the link's mirrors would need.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LocalTopic {
     /// The name of the cluster link that mirrors into the topic. `None` for a writable topic.
@@ -51,7 +52,7 @@ pub struct MirrorSelection<'a> {
 /// A change that a cluster link must make to one mirror topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Create the mirror.
+    /// Create the mirror topic for a source topic.
     Create {
         /// The source topic.
         source: SourceTopic,
@@ -63,8 +64,9 @@ pub enum Step {
         /// The new partition count.
         partitions: usize,
     },
-    /// Record the source topic's id and raise the leader epochs, after a failback or when the
-    /// source's epochs have reached the mirror's.
+    /// Store the source topic's ID on the mirror topic and raise the mirror's leader epochs. This
+    /// is needed after a failback, or when the source's leader epochs have caught up with the
+    /// mirror's.
     Raise {
         /// The source topic's id.
         id: TopicId,
@@ -83,7 +85,7 @@ pub enum SkipReason {
     OtherLink(String),
     /// The source topic was deleted and recreated.
     Recreated,
-    /// The source no longer lists the topic.
+    /// The mirrored topic no longer exists in the source cluster's topic list.
     Gone,
     /// The local topic has more partitions than the source topic.
     Larger,
@@ -132,8 +134,9 @@ pub struct Plan {
     pub troubles: BTreeMap<TopicName, SkipReason>,
 }
 
-/// Compares the source's topics with `here`, which holds all mirrors of the link and every local
-/// topic whose name a mirror would need.
+/// Computes the changes that bring a cluster link's mirror topics in line with the source cluster's
+/// topics. `here` must hold all mirrors of the link, and every local topic whose name a mirror
+/// would need.
 pub fn plan(
     wanted: &MirrorSelection<'_>,
     source: &[SourceTopic],
@@ -227,7 +230,8 @@ mod tests {
         }
     }
 
-    /// The plan for each topic, as text.
+    /// Computes the changes that a cluster link would make to its mirror topics, and returns them
+    /// as text, one entry per topic.
     fn outcome(prefix: &str, source: &[SourceTopic], here: &[(&str, LocalTopic)]) -> Vec<String> {
         let topics = NameFilter::new(&["o*".to_owned()], &[]);
         let wanted = MirrorSelection { link: "west", cluster: "c", topics: &topics, prefix };

@@ -101,8 +101,8 @@ pub struct BatchPosition {
     pub timestamp_ms: i64,
 }
 
-/// Encodes `records` as consecutive batches starting at `place`. Each has at most about `bytes_max`
-/// bytes, unless a single record is larger.
+/// Encodes the metadata `records` as consecutive record batches, starting at the log position
+/// `place`. Each batch has at most about `bytes_max` bytes, unless a single record is larger.
 pub fn data_batches(
     records: &[VersionedRecord],
     place: BatchPosition,

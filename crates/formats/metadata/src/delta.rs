@@ -19,19 +19,19 @@ use std::sync::Arc;
 /// state disagree.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// The record refers to an unknown topic ID.
+    /// The metadata record refers to an unknown topic ID.
     #[error("metadata record about topic id {topic_id}, which does not exist")]
     UnknownTopicId {
         /// The topic ID.
         topic_id: Uuid,
     },
-    /// The record refers to an unknown topic name.
+    /// The metadata record refers to an unknown topic name.
     #[error("metadata record about topic {topic}, which does not exist")]
     UnknownTopic {
         /// The topic name.
         topic: String,
     },
-    /// The record changes an unknown partition.
+    /// The metadata record changes an unknown partition.
     #[error("metadata record about partition {topic_id}:{partition}, which does not exist")]
     UnknownPartition {
         /// The topic ID.
@@ -39,7 +39,8 @@ pub enum ReplayError {
         /// The partition index.
         partition: i32,
     },
-    /// The record changes a broker that is not registered with that epoch.
+    /// The metadata record changes a broker that is not registered with the broker epoch given in
+    /// the record.
     #[error("metadata record about broker {broker} in epoch {epoch}, which is not registered")]
     UnknownBroker {
         /// The broker ID.
@@ -55,7 +56,8 @@ pub enum ReplayError {
         /// The underlying error message.
         reason: String,
     },
-    /// A metadata transaction marker is out of order.
+    /// A record that begins, ends or aborts a metadata transaction is out of order in the metadata
+    /// log.
     #[error("{record} record {problem}")]
     Transaction {
         /// The record type of the metadata transaction marker that is out of order.
@@ -72,7 +74,8 @@ pub struct ClusterDelta {
     image: ClusterImage,
     /// Newly created topics.
     pub created_topics: BTreeSet<TopicId>,
-    /// Topics deleted from the old image, with their names.
+    /// The IDs and names of the topics that existed in the previous metadata image and have been
+    /// deleted.
     pub deleted_topics: BTreeMap<TopicId, TopicName>,
     /// Partitions that are new or changed.
     pub changed_partitions: BTreeSet<TopicIdPartition>,
@@ -89,7 +92,7 @@ pub struct ClusterDelta {
 }
 
 impl ClusterDelta {
-    /// Creates an empty delta on top of `image`.
+    /// Starts an empty set of metadata changes on top of the metadata image `image`.
     pub fn new(image: &ClusterImage) -> Self {
         Self {
             image: image.clone(),
@@ -126,7 +129,7 @@ impl ClusterDelta {
         self.access_changed = true;
     }
 
-    /// The image with the records replayed so far.
+    /// Returns the metadata image with all records replayed so far applied.
     pub fn image(&self) -> &ClusterImage {
         &self.image
     }
@@ -150,7 +153,8 @@ impl ClusterDelta {
             && !self.access_changed
     }
 
-    /// Applies a record. Transaction markers are ignored here, because `ImageLoader` handles them.
+    /// Applies a metadata record to the metadata image under construction. Metadata transaction
+    /// markers are ignored here, because `ImageLoader` handles them.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         self.access_changed |= changes_access(record);
         match record {

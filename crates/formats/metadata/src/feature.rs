@@ -14,7 +14,8 @@ pub struct Feature {
     /// For each level of the feature, the first `metadata.version` in which that level is the
     /// default. Indexed by level.
     bootstrap: &'static [i16],
-    /// Dependencies as (own level, other feature, required level of that feature).
+    /// The feature's dependencies. Each entry is (a level of this feature, the name of another
+    /// feature, the level of that other feature which is required).
     dependencies: &'static [(FeatureLevel, &'static str, FeatureLevel)],
 }
 
@@ -38,7 +39,8 @@ static PRODUCTION: [Feature; 6] = [
 ];
 
 impl Feature {
-    /// `kraft.version`: finalized by control records of the log, never by a feature record.
+    /// The name of the feature `kraft.version`. Its level is set by control records in the metadata
+    /// log, never by a `FeatureLevelRecord`.
     pub const KRAFT_VERSION: &'static str = "kraft.version";
     /// The name of the feature that enables eligible leader replicas (KIP-966).
     pub const ELR_VERSION: &'static str = "eligible.leader.replicas.version";
@@ -78,7 +80,7 @@ impl Feature {
         FeatureLevel::try_from(self.bootstrap.len().saturating_sub(1)).unwrap_or(0)
     }
 
-    /// The first `metadata.version` in which `level` is the default.
+    /// Returns the first `metadata.version` in which `level` is this feature's default level.
     pub fn bootstrap_version(&self, level: FeatureLevel) -> Option<i16> {
         usize::try_from(level).ok().and_then(|level| self.bootstrap.get(level)).copied()
     }
@@ -100,7 +102,8 @@ impl Feature {
             .map(|(_, name, needed)| (*name, *needed))
     }
 
-    /// Checks that `levels` satisfies the dependencies of this feature at `level`.
+    /// Checks that the other features' `levels` are high enough for this feature to be enabled at
+    /// `level`.
     pub fn validate(
         &self,
         level: FeatureLevel,

@@ -24,9 +24,9 @@ use std::sync::Arc;
 pub struct Provenance {
     /// The offset of the last metadata record in the image, or -1 for the empty image.
     pub offset: Offset,
-    /// The record's leader epoch.
+    /// The leader epoch of the last metadata record in the metadata image.
     pub epoch: LeaderEpoch,
-    /// The timestamp of the record's batch in Unix milliseconds.
+    /// The batch timestamp of the last metadata record in the metadata image, in Unix milliseconds.
     pub timestamp_ms: i64,
 }
 
@@ -47,7 +47,8 @@ pub struct FeaturesImage {
 }
 
 impl FeaturesImage {
-    /// The metadata version to write records in. Defaults to the minimum until one is set.
+    /// Returns the `metadata.version` in which metadata records are written. It is the minimum
+    /// supported version until the cluster has set one.
     pub fn metadata_version(&self) -> MetadataVersion {
         self.metadata_version.unwrap_or(MetadataVersion::MINIMUM)
     }

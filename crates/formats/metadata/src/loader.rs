@@ -26,7 +26,8 @@ pub struct LoadedDelta {
 }
 
 impl LoadedDelta {
-    /// The change from the empty image to `image`, which a node applies at startup.
+    /// Creates the metadata change from the empty image to `image`. A node applies this change at
+    /// startup.
     pub fn from_empty(image: &ClusterImage) -> Self {
         let before = ClusterImage::empty();
         let mut delta = ClusterDelta::new(&before);
@@ -34,8 +35,9 @@ impl LoadedDelta {
         Self { before, after: image.clone(), delta }
     }
 
-    /// The change from `before` to a snapshot's image. Everything in the new image counts as
-    /// changed, and anything only in the old one as removed.
+    /// Creates the metadata change from the image `before` to a snapshot's image `after`.
+    /// Everything in `after` counts as changed, and anything that is only in `before` counts as
+    /// removed.
     pub fn between(before: ClusterImage, after: &ClusterImage) -> Self {
         let mut delta = ClusterDelta::new(&before);
         delta.replace_image(after);
@@ -48,12 +50,13 @@ impl LoadedDelta {
 }
 
 impl ImageLoader {
-    /// Creates a loader that starts from the empty image or a snapshot's.
+    /// Creates a metadata loader that starts from `image`, which is either the empty metadata image
+    /// or one read from a snapshot.
     pub const fn new(image: ClusterImage) -> Self {
         Self { image, transaction: None }
     }
 
-    /// The current image, without the records of an open transaction.
+    /// Returns the current metadata image, without the records of an open metadata transaction.
     pub const fn image(&self) -> &ClusterImage {
         &self.image
     }
@@ -63,7 +66,8 @@ impl ImageLoader {
         self.transaction.is_some()
     }
 
-    /// Applies the records of a committed batch whose last record is `provenance`.
+    /// Applies the records of a committed metadata batch to the metadata image. `provenance` gives
+    /// the log position of the batch's last record.
     pub fn load<'a>(
         &mut self,
         records: impl IntoIterator<Item = &'a VersionedRecord>,

@@ -10,7 +10,8 @@ struct VersionInfo {
     level: i16,
     release: &'static str,
     sub: &'static str,
-    /// Whether this level adds records or fields that an older controller cannot read.
+    /// Whether this `metadata.version` level adds records or fields that an older controller cannot
+    /// read.
     changes_metadata: bool,
 }
 
@@ -23,7 +24,7 @@ const fn row(
     VersionInfo { level, release, sub, changes_metadata }
 }
 
-/// Every level that Kafka 4.4 knows, in order.
+/// Every `metadata.version` level that Kafka 4.4 knows, in order.
 static VERSIONS: [VersionInfo; 28] = [
     row(7, "3.3", "IV3", true),
     row(8, "3.4", "IV0", true),
@@ -63,14 +64,14 @@ pub struct UnknownMetadataVersion(String);
 impl MetadataVersion {
     /// The feature name under which the metadata version is finalized.
     pub const FEATURE_NAME: &'static str = "metadata.version";
-    /// The oldest level that Kafka 4 reads: 3.3-IV3.
+    /// The oldest `metadata.version` that Kafka 4 reads: 3.3-IV3.
     pub const MINIMUM: Self = Self(7);
-    /// The newest production level of Kafka 4.4.0: 4.4-IV2.
+    /// The newest production `metadata.version` of Kafka 4.4.0: 4.4-IV2.
     pub const LATEST_PRODUCTION: Self = Self(33);
-    /// The newest known level. Requires `unstable.feature.versions.enable`.
+    /// The newest known `metadata.version`. Using it requires `unstable.feature.versions.enable`.
     pub const LATEST_TESTING: Self = Self(34);
 
-    /// Converts a numeric feature level.
+    /// Returns the `metadata.version` that has the numeric feature level `level`.
     pub fn from_level(level: i16) -> Result<Self, UnknownMetadataVersion> {
         if VERSIONS.iter().any(|row| row.level == level) {
             Ok(Self(level))
@@ -83,7 +84,8 @@ impl MetadataVersion {
         }
     }
 
-    /// Parses a release (`4.4`, `4.4.0`) or a full version (`4.4-IV2`).
+    /// Parses a `metadata.version` from a Kafka release (`4.4`, `4.4.0`) or a full version name
+    /// (`4.4-IV2`).
     pub fn from_release(text: &str, unstable: bool) -> Result<Self, UnknownMetadataVersion> {
         let latest = if unstable { Self::LATEST_TESTING } else { Self::LATEST_PRODUCTION };
         let mut segments = text.split('.');
@@ -115,7 +117,7 @@ impl MetadataVersion {
         }
     }
 
-    /// Every level, oldest first.
+    /// Returns every known `metadata.version`, oldest first.
     pub fn all() -> impl DoubleEndedIterator<Item = Self> {
         VERSIONS.iter().map(|row| Self(row.level))
     }
@@ -125,7 +127,7 @@ impl MetadataVersion {
         self.0
     }
 
-    /// Whether this is a production level in Kafka 4.4.0.
+    /// Whether this `metadata.version` is production-ready in Kafka 4.4.0.
     pub fn is_production(self) -> bool {
         self <= Self::LATEST_PRODUCTION
     }

@@ -9,14 +9,14 @@ use keld_wire::metadata_records::client_quota_record::EntityData;
 pub struct QuotaEntity(Vec<(String, Option<String>)>);
 
 impl QuotaEntity {
-    /// Creates an entity from type-name pairs in any order.
+    /// Creates a client quota entity from pairs of entity type and name, in any order.
     pub fn new(pairs: impl IntoIterator<Item = (String, Option<String>)>) -> Self {
         let mut pairs: Vec<_> = pairs.into_iter().collect();
         pairs.sort();
         Self(pairs)
     }
 
-    /// The sorted type-name pairs.
+    /// Returns the client quota entity's pairs of entity type (such as `user`) and name, sorted.
     pub fn pairs(&self) -> &[(String, Option<String>)] {
         &self.0
     }

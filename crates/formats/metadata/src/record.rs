@@ -14,7 +14,8 @@ use keld_wire::{Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Mess
 /// A metadata record could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordFrameError {
-    /// The frame version, which precedes the type and version of a metadata record, is not 1.
+    /// The metadata record's frame version is not 1. The frame version is the number that precedes
+    /// the record's type and schema version.
     #[error("metadata record has frame version {version}, only 1 is known")]
     FrameVersion {
         /// The unsupported frame version at the start of the metadata record.
@@ -42,7 +43,7 @@ pub enum RecordFrameError {
         /// The number of extra bytes after the end of the metadata record.
         length: usize,
     },
-    /// The body does not match its schema.
+    /// The body of the metadata record does not match its schema.
     #[error(transparent)]
     Body(#[from] DecodeError),
 }

@@ -31,7 +31,7 @@ pub const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub struct SnapshotId {
     /// The offset after the last record in the snapshot.
     pub end_offset: Offset,
-    /// The leader epoch of the last record.
+    /// The leader epoch of the last record in the snapshot.
     pub epoch: LeaderEpoch,
 }
 
@@ -109,13 +109,13 @@ pub enum SnapshotReadError {
     /// A control record's value cannot be decoded.
     #[error("snapshot: {0}")]
     Control(#[from] DecodeError),
-    /// The snapshot does not begin with a header.
+    /// The metadata snapshot does not begin with a `SnapshotHeader` control record.
     #[error("snapshot does not begin with a header record")]
     NoHeader,
-    /// The footer is missing, so the writer was interrupted.
+    /// The metadata snapshot has no footer record, so writing it was interrupted.
     #[error("snapshot does not end with a footer record")]
     NoFooter,
-    /// Data follows the footer, or the header is repeated.
+    /// The metadata snapshot has data after its footer, or a second header.
     #[error("snapshot has a second header, or records after its footer")]
     OutOfPlace,
 }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 /// Whether a partition's leader is recovering from an unclean election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaderRecoveryState {
-    /// 0: the leader was elected cleanly or has finished recovery.
+    /// Leader recovery state 0: the leader was elected cleanly or has finished recovery.
     Recovered,
-    /// 1: the leader was elected uncleanly and has not finished recovery.
+    /// Leader recovery state 1: the leader was elected uncleanly and has not finished recovery.
     Recovering,
 }
 
@@ -171,8 +171,8 @@ fn plain_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
-/// Returns the log directory of each replica. Replicas from before directory assignment was
-/// supported are marked `MIGRATING`.
+/// Returns the log directory ID of each of a partition's replicas. Replicas that were created
+/// before log directories had IDs get the ID `MIGRATING`.
 fn directories(ids: Option<&Vec<keld_types::Uuid>>, replicas: usize) -> Vec<DirectoryId> {
     match ids {
         Some(ids) if ids.len() == replicas => ids.iter().copied().map(DirectoryId::new).collect(),

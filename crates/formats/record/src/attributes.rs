@@ -5,10 +5,10 @@ use crate::compression::Compression;
 /// Whether the producer or the broker set the timestamps of a batch's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TimestampType {
-    /// Set by the producer, individually for each record.
+    /// The producer sets the timestamp, individually for each record.
     #[default]
     CreateTime,
-    /// Set by the broker. Every record has the batch's max timestamp.
+    /// The broker sets the timestamp on append. Every record has its batch's max timestamp.
     LogAppendTime,
 }
 
@@ -40,7 +40,8 @@ const LOG_APPEND_TIME: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
-/// Mask of the defined bits. Kafka clears the others whenever it rewrites the field.
+/// The mask of the batch attribute bits that Kafka defines. Kafka clears the other bits whenever it
+/// rewrites a batch's attributes.
 const KNOWN: i16 = 0x7f;
 
 impl Attributes {

@@ -41,7 +41,7 @@ impl RecordBatch {
         self.bytes
     }
 
-    /// The bytes after the header: records, compressed or not.
+    /// Returns the bytes after the batch header: the batch's records, which may be compressed.
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(HEADER_LENGTH..)
     }

@@ -13,13 +13,14 @@ use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 /// Why a batch could not be built.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BuildError {
-    /// No record was appended.
+    /// The batch cannot be built because no record was appended to it.
     #[error("a record batch needs at least one record")]
     Empty,
-    /// A length or count does not fit Kafka's 32 bits.
+    /// A length or count in the batch does not fit the 32 bits that Kafka's record format allows.
     #[error("the record batch grows beyond 2147483647 bytes")]
     TooLarge,
-    /// The offset does not increase, or is too far from the base offset.
+    /// The offset of an appended record is not above the batch's last offset, or is too far from
+    /// the batch's base offset.
     #[error(
         "offset {offset} cannot be appended to a batch with base offset {base_offset} and last offset {last_offset}"
     )]

@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 /// A sequential, bounds-checked source of record bytes.
 pub(crate) trait ByteSource {
-    /// The next byte.
+    /// Reads the next byte.
     fn byte(&mut self) -> Result<u8, RecordError>;
 
     /// Skips `count` bytes.
@@ -29,7 +29,7 @@ pub(crate) trait ByteSource {
     /// Whether all bytes are read.
     fn at_end(&mut self) -> Result<bool, RecordError>;
 
-    /// A zigzag varint of at most five bytes.
+    /// Reads a zigzag varint of at most five bytes.
     fn varint(&mut self) -> Result<i32, RecordError> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
@@ -42,7 +42,7 @@ pub(crate) trait ByteSource {
         Err(RecordError::Structure)
     }
 
-    /// A zigzag varlong of at most ten bytes.
+    /// Reads a zigzag varlong of at most ten bytes.
     fn varlong(&mut self) -> Result<i64, RecordError> {
         let mut value = 0u64;
         for shift in (0..70).step_by(7) {
@@ -68,7 +68,7 @@ impl<'a> SliceSource<'a> {
         Self { bytes, position: 0 }
     }
 
-    /// The next `count` bytes as a range of the slice.
+    /// Consumes the next `count` bytes and returns their index range within the input slice.
     pub(crate) fn range(&mut self, count: usize) -> Result<std::ops::Range<usize>, RecordError> {
         let end = self.position.checked_add(count).ok_or(RecordError::Structure)?;
         if end > self.bytes.len() {
@@ -126,7 +126,7 @@ thread_local! {
     static WINDOW: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// A byte source that decompresses chunk by chunk.
+/// A reader of a compressed batch's record bytes that decompresses them chunk by chunk.
 #[derive(Debug)]
 pub(crate) struct StreamSource {
     codec: Compression,
@@ -160,7 +160,8 @@ impl StreamSource {
         })
     }
 
-    /// Refills the buffer if it is empty. Returns false at the end of the stream.
+    /// Decompresses the next chunk if all buffered bytes have been read. Returns `false` at the end
+    /// of the compressed data.
     fn fill(&mut self) -> Result<bool, RecordError> {
         if self.start == self.end {
             self.start = 0;

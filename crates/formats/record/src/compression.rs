@@ -88,7 +88,8 @@ impl Compression {
         }
     }
 
-    /// The range of valid levels besides the default, or `None` if the codec has no levels.
+    /// Returns the range of compression levels that the codec accepts in addition to its default
+    /// level, or `None` if the codec has no levels.
     pub const fn levels(self) -> Option<RangeInclusive<i32>> {
         match self {
             Self::None | Self::Snappy => None,
@@ -139,9 +140,10 @@ impl Compression {
         self.decompress_over_in_pieces(input, scratch, bytes_max, &mut Vec::new())
     }
 
-    /// Like [`decompress_over`](Self::decompress_over), and also writes to `ends` the end position
-    /// of each block that [`decompress_pieces_over`](Self::decompress_pieces_over) can skip. Only
-    /// LZ4 payloads are split into several blocks.
+    /// Decompresses a whole batch payload like [`decompress_over`](Self::decompress_over), and
+    /// writes to `ends` where each compression block ends in the output.
+    /// [`decompress_pieces_over`](Self::decompress_pieces_over) can later skip individual blocks.
+    /// Only LZ4 payloads are split into several blocks.
     pub fn decompress_over_in_pieces(
         self,
         input: &[u8],
@@ -165,10 +167,11 @@ impl Compression {
         Ok(length)
     }
 
-    /// Decompresses only the wanted blocks of a payload, each at its position in the full output.
-    /// The blocks must be those that [`decompress_over_in_pieces`](Self::decompress_over_in_pieces)
-    /// reported for this payload, and a length mismatch is an error. The bytes of `scratch` at
-    /// skipped blocks are unspecified.
+    /// Decompresses only selected compression blocks of a batch payload into `scratch`, each at its
+    /// position in the full output. The bytes of `scratch` at skipped blocks are unspecified. The
+    /// block boundaries must be those that
+    /// [`decompress_over_in_pieces`](Self::decompress_over_in_pieces) reported for this payload. A
+    /// length mismatch is an error.
     pub fn decompress_pieces_over(
         self,
         input: &[u8],
@@ -199,7 +202,8 @@ impl Compression {
 /// A compression block of a payload, for [`Compression::decompress_pieces_over`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Piece {
-    /// The block's end position in the decompressed payload. It starts where the previous one ends.
+    /// The position in the decompressed payload at which this compression block ends. The block
+    /// starts where the previous block ends.
     pub end: usize,
     /// Whether to decompress the block.
     pub is_wanted: bool,
@@ -229,8 +233,8 @@ pub struct CompressionWithLevel {
 }
 
 impl CompressionWithLevel {
-    /// Validates that `level` is the codec's default or within its range. Codecs without levels
-    /// accept any.
+    /// Pairs `codec` with a compression level. Fails unless `level` is the codec's default or
+    /// within its range. Codecs without levels accept any level.
     pub fn new(codec: Compression, level: i32) -> Result<Self, CompressionLevel> {
         let fits = match codec.levels() {
             Some(levels) => levels.contains(&level) || level == codec.level_default(),

@@ -22,7 +22,7 @@ pub enum ControlRecordType {
     KRaftVersion,
     /// Control record type 6: the set of voters in the KRaft quorum.
     KRaftVoters,
-    /// A type from a later Kafka release, which is skipped.
+    /// A control record type from a later Kafka release. Such records are skipped.
     Unknown(i16),
 }
 
@@ -80,7 +80,7 @@ impl ControlRecordType {
 /// A control record: its type and its encoded value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ControlRecord {
-    /// The type, which determines the value's schema.
+    /// The control record's type, which determines the schema of its value.
     pub record_type: ControlRecordType,
     /// The encoded value, which starts with its version.
     pub value: Bytes,

@@ -6,12 +6,12 @@ use crate::compression::{Compression, OutputBound};
 /// CORRUPT_MESSAGE.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes end inside the batch.
+    /// The input ends in the middle of a record batch.
     #[error("record batch is cut off: {available} bytes of {needed}")]
     Incomplete {
         /// The number of bytes of the truncated batch that are present.
         available: usize,
-        /// Bytes that the batch needs.
+        /// The number of bytes required to parse the truncated record batch.
         needed: usize,
     },
     /// The batch's length field is below the minimum of every message format version (magic).
@@ -52,12 +52,12 @@ pub enum BatchError {
         /// Why the message is malformed.
         reason: String,
     },
-    /// The checksum does not match the bytes.
+    /// The CRC stored in the batch header does not match the batch's bytes.
     #[error("Record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     Crc {
         /// The checksum in the header.
         stored: u32,
-        /// The checksum of the bytes.
+        /// The CRC computed from the batch's bytes.
         computed: u32,
     },
 }
@@ -117,13 +117,13 @@ pub enum RecordError {
         /// The number of bytes left in the batch.
         available: usize,
     },
-    /// A negative or impossible number of headers.
+    /// A record declares a negative or impossibly large number of headers.
     #[error("Found invalid number of record headers {count}")]
     HeaderCount {
         /// The invalid number of headers that the record declares.
         count: i32,
     },
-    /// A header without a key.
+    /// A record header has a negative key length, although header keys cannot be null.
     #[error("Invalid negative header key size {size}")]
     HeaderKeySize {
         /// The negative key length that the record header declares.

@@ -13,8 +13,8 @@ pub(crate) fn scan_metadata(bytes: &[u8]) -> Option<RecordMetadata> {
     scan_short_record(bytes).or_else(|| scan_any_record(bytes))
 }
 
-/// Scans one record's metadata in the common case: no varint longer than two bytes and no headers.
-/// All fields before the key length then fit in one 64-bit word.
+/// Reads one record's metadata on the fast path, which requires that the record has no headers and
+/// no varint longer than two bytes. All fields before the key length then fit in one 64-bit word.
 #[inline(always)]
 fn scan_short_record(bytes: &[u8]) -> Option<RecordMetadata> {
     let mut word = Word::at(bytes, 0)?;
@@ -37,7 +37,8 @@ fn scan_short_record(bytes: &[u8]) -> Option<RecordMetadata> {
     })
 }
 
-/// A partly consumed 64-bit word of input.
+/// Eight bytes of an encoded record, loaded into one 64-bit integer from which varints are
+/// consumed.
 struct Word {
     bits: u64,
     /// Input position of the first unconsumed byte.
@@ -74,8 +75,8 @@ impl Word {
         Some(unzigzag32(first | (bits >> 1 & 0x3f80) as u32))
     }
 
-    /// Decodes a field length. Also returns the position after the field, which may be out of
-    /// bounds.
+    /// Decodes the varint length of a record's key or value. Returns that length and the input
+    /// position after the key or value, which may be out of bounds.
     #[inline(always)]
     fn field(mut self) -> Option<(i32, usize)> {
         let size = self.varint()?;
@@ -123,7 +124,9 @@ fn skip_headers(body: &[u8], at: &mut usize, count: i32) -> Option<()> {
     Some(())
 }
 
-/// Skips a field and returns its size. An overrun makes the caller's final length check fail.
+/// Advances `at` past a length-prefixed record field, such as the key or value, and returns the
+/// field's length. Bounds are not checked here: a field that overruns `body` fails the caller's
+/// final length check.
 #[inline(always)]
 fn skip(body: &[u8], at: &mut usize) -> Option<i32> {
     let size = varint(body, at)?;

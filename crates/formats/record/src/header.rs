@@ -10,7 +10,8 @@ use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 pub const HEADER_LENGTH: usize = 61;
 /// Size of the base offset and length fields, which the length field does not include.
 pub const LOG_OVERHEAD: usize = 12;
-/// The only magic that Keld writes and accepts from clients.
+/// The message format version (magic byte) of record batches. It is the only version that Keld
+/// writes and accepts from clients.
 pub const MAGIC: i8 = 2;
 /// The position within a batch of the first byte that the CRC covers.
 pub const CRC_START: usize = 21;
@@ -21,7 +22,8 @@ pub(crate) const CRC_POSITION: usize = 17;
 pub(crate) const ATTRIBUTES_POSITION: usize = 21;
 pub(crate) const LEADER_EPOCH_POSITION: usize = 12;
 pub(crate) const MAX_TIMESTAMP_POSITION: usize = 35;
-/// The smallest length field that Kafka accepts (that of magic 0).
+/// The smallest value that Kafka accepts in a batch's length field. It is the minimum size of a
+/// message in format version (magic) 0.
 pub(crate) const SIZE_MIN: i32 = 14;
 
 /// The header of a batch, parsed.
@@ -48,7 +50,7 @@ pub(crate) const SIZE_MIN: i32 = 14;
 pub struct BatchHeader {
     /// Offset of the first record; kept when compaction removes that record.
     pub base_offset: Offset,
-    /// The length field: bytes of the batch after it.
+    /// The batch's length field: the number of bytes in the batch after that field.
     pub length: i32,
     /// Epoch of the leader that appended the batch.
     pub partition_leader_epoch: LeaderEpoch,
@@ -58,9 +60,11 @@ pub struct BatchHeader {
     pub attributes: Attributes,
     /// Offset of the last record, minus the base offset.
     pub last_offset_delta: i32,
-    /// The base of the records' timestamp deltas. It is the delete horizon if that flag is set.
+    /// The timestamp to which the records' timestamp deltas are added. If the batch's
+    /// delete-horizon attribute is set, this is also the delete horizon.
     pub base_timestamp: i64,
-    /// Largest timestamp of the records, or the append time.
+    /// The largest timestamp of the batch's records. With `LogAppendTime`, the time at which the
+    /// broker appended the batch.
     pub max_timestamp: i64,
     /// The idempotent producer, or [`ProducerId::NONE`].
     pub producer_id: ProducerId,
@@ -167,7 +171,7 @@ impl BatchHeader {
         }
     }
 
-    /// Whether an idempotent or transactional producer wrote it.
+    /// Whether an idempotent or transactional producer wrote the batch.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id > ProducerId::NONE
     }

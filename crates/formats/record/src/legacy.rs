@@ -28,17 +28,17 @@ use crate::record::Record;
 use bytes::{Buf, Bytes};
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-/// The first byte that the CRC of an old message covers.
+/// The position of the first byte that the CRC covers in a legacy message (magic 0 or 1).
 pub(crate) const LEGACY_CRC_START: usize = 16;
 /// The approximate size in bytes up to which uncompressed legacy messages (magic 0 and 1) are
 /// merged into one converted batch.
 const GROUP_BYTES: usize = 64 << 10;
 
 impl BatchHeader {
-    /// Parses the header of stored data. A legacy message (magic 0 or 1) is presented as a
-    /// single-record batch at the message's offset, which for a compressed wrapper is the last
-    /// inner offset. Only [`size`](Self::size) and the field values are meaningful for such a
-    /// header.
+    /// Parses the header of a record batch or legacy message (magic 0 or 1) that was read from a
+    /// log. A legacy message is presented as a batch with one record at the message's offset. For a
+    /// compressed legacy message, that is the offset of its last inner message. In a header made
+    /// from a legacy message, only [`size`](Self::size) and the field values are meaningful.
     pub fn parse_stored(bytes: &[u8]) -> Result<Self, BatchError> {
         match Self::parse(bytes) {
             Err(BatchError::OldMagic { magic }) => header(bytes, magic),
@@ -47,8 +47,8 @@ impl BatchHeader {
     }
 }
 
-/// Presents a legacy message as a batch header. Without decompressing, only its last offset is
-/// known.
+/// Builds a batch header that describes a legacy message (magic 0 or 1). The message is not
+/// decompressed, so only its last offset is known.
 fn header(bytes: &[u8], magic: i8) -> Result<BatchHeader, BatchError> {
     let mut fields = bytes;
     let incomplete = |_| BatchError::Incomplete { available: bytes.len(), needed: size_min(magic) };
@@ -97,7 +97,7 @@ struct Message {
 }
 
 impl Message {
-    /// Parses the first message and verifies its checksum.
+    /// Parses the first legacy message (magic 0 or 1) in `bytes` and verifies its checksum.
     fn parse(bytes: &Bytes) -> Result<Self, BatchError> {
         let header = BatchHeader::parse_stored(bytes)?;
         let magic = bytes.get(MAGIC_POSITION).map_or(-1, |magic| i8::from_be_bytes([*magic]));
@@ -117,7 +117,8 @@ impl Message {
         Ok(Self { header, magic, key, value })
     }
 
-    /// The codec of the wrapped messages, or `None` if this is not a wrapper.
+    /// Returns the codec with which this legacy message's inner messages are compressed, or `None`
+    /// if it is a plain, uncompressed message.
     fn codec(&self) -> Result<Option<Compression>, BatchError> {
         let codec = self.header.compression();
         let codec = codec.filter(|codec| *codec != Compression::Zstd);
@@ -128,8 +129,8 @@ impl Message {
         Ok(Some(codec).filter(|codec| *codec != Compression::None))
     }
 
-    /// Whether two messages can share a batch. `LogAppendTime` ones cannot, since a batch has only
-    /// one append time.
+    /// Whether two legacy messages (magic 0 or 1) can be converted into the same record batch.
+    /// Messages with `LogAppendTime` cannot, because a batch has only one append time.
     fn joins(&self, other: &Self) -> bool {
         self.header.attributes == other.header.attributes
             && self.magic == other.magic

@@ -22,7 +22,7 @@ use std::borrow::Cow;
 pub struct Record {
     /// The record's offset in the partition.
     pub offset: Offset,
-    /// Milliseconds since 1970, or −1.
+    /// The record's timestamp in Unix milliseconds, or −1 if it has none.
     pub timestamp: i64,
     /// The key. `None` is a null key, which differs from an empty one.
     pub key: Option<Bytes>,
@@ -97,7 +97,8 @@ fn skip_field(source: &mut impl ByteSource) -> Result<i32, RecordError> {
     Ok(size)
 }
 
-/// Checks a record's length field against the remaining bytes, if known.
+/// Validates a record's declared `length`. If the number of `remaining` input bytes is known, the
+/// record must fit in them.
 pub(crate) fn record_length(length: i32, remaining: Option<u64>) -> Result<u64, RecordError> {
     let expected = u64::try_from(length).map_err(|_| RecordError::Structure)?;
     match remaining {
@@ -122,7 +123,8 @@ fn check_size(expected: u64, read: u64) -> Result<(), RecordError> {
     Err(RecordError::Size { expected: signed(expected), read: signed(read) })
 }
 
-/// The fields of a record, with deltas instead of offset and timestamp.
+/// The decoded fields of a record, with its offset and timestamp still relative to those of its
+/// batch.
 #[derive(Debug)]
 pub(crate) struct RecordBody {
     pub(crate) timestamp_delta: i64,

@@ -24,18 +24,20 @@ use std::fmt;
 /// The source of an append, which determines the checks that apply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AppendOrigin {
-    /// A Produce request.
+    /// The batch comes from a client's Produce request.
     Client,
-    /// A coordinator of this broker: offsets, transaction states, markers.
+    /// The batch comes from one of this broker's coordinators, and holds committed offsets,
+    /// transaction state or transaction markers.
     Coordinator,
 }
 
 /// The topic's `compression.type`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CompressionTarget {
-    /// `producer`: batches keep the producer's codec.
+    /// `compression.type=producer`: batches keep the producer's codec.
     Producer,
-    /// `uncompressed` or a codec: batches with another codec are recompressed.
+    /// `compression.type` is `uncompressed` or names a codec. Batches with a different codec are
+    /// recompressed.
     Codec(CompressionWithLevel),
 }
 
@@ -93,10 +95,10 @@ impl<'a> ValidateOptions<'a> {
 /// or the leader epoch.
 #[derive(Clone, Debug)]
 pub struct Validated {
-    /// The header to write: leader epoch, timestamp type, max timestamp and CRC are final, the base
-    /// offset is 0 until [`assign`](Self::assign).
+    /// The batch header to write to the log. Its leader epoch, timestamp type, max timestamp and
+    /// CRC are final. Its base offset is 0 until [`assign`](Self::assign) is called.
     pub header: BatchHeader,
-    /// The bytes after the header.
+    /// The bytes after the batch header: the batch's records, which may be compressed.
     pub payload: Bytes,
     /// Offset of the first record with the largest timestamp, counted from the base offset.
     pub max_timestamp_offset_delta: i32,
@@ -112,7 +114,7 @@ impl Validated {
         self.header.base_offset = base_offset;
     }
 
-    /// The 61 bytes to write in front of `payload`.
+    /// Returns the 61 bytes of the encoded batch header, to be written in front of `payload`.
     pub fn header_bytes(&self) -> [u8; HEADER_LENGTH] {
         self.header.encode()
     }
@@ -149,7 +151,7 @@ impl fmt::Display for RecordIndexError {
 /// Why a batch was rejected. Messages match Kafka's where it has one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ValidateError {
-    /// The frame or the checksum is wrong. CORRUPT_MESSAGE.
+    /// The batch's framing or checksum is wrong. The client receives `CORRUPT_MESSAGE`.
     #[error("{}", corrupt_text(.error, .partition))]
     Corrupt {
         /// The parse or checksum error.
@@ -157,41 +159,47 @@ pub enum ValidateError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A batch-level rule is violated. INVALID_RECORD.
+    /// The batch as a whole, rather than one of its records, is invalid. The client receives
+    /// `INVALID_RECORD`.
     #[error("{message}")]
     InvalidBatch {
         /// The error message, worded as in Kafka.
         message: String,
     },
-    /// The request's version does not support zstd. UNSUPPORTED_COMPRESSION_TYPE.
+    /// The batch uses zstd, which the Produce request's version does not support. The client
+    /// receives `UNSUPPORTED_COMPRESSION_TYPE`.
     #[error("Produce requests with version {version} are not allowed to use ZStandard compression")]
     UnsupportedCompression {
         /// The API version of the Produce request.
         version: i16,
     },
-    /// Larger than `max.message.bytes`. MESSAGE_TOO_LARGE.
+    /// The batch is larger than `max.message.bytes`. The client receives `MESSAGE_TOO_LARGE`.
     #[error("{message}")]
     TooLarge {
         /// The error message, worded as in Kafka.
         message: String,
     },
-    /// Records that have no key, on a compacted topic. INVALID_RECORD with the records' errors.
+    /// The batch has records without a key, but the topic is compacted. The client receives
+    /// `INVALID_RECORD` with an error for each such record.
     #[error("{}", records_text(.errors))]
     InvalidRecords {
         /// The rejected records.
         errors: Vec<RecordIndexError>,
     },
-    /// Records outside the timestamp window. INVALID_TIMESTAMP with the records' errors.
+    /// The batch has records whose timestamps are outside the range that the topic allows. The
+    /// client receives `INVALID_TIMESTAMP` with an error for each such record.
     #[error("One or more records have been rejected due to invalid timestamp")]
     InvalidTimestamps {
         /// The rejected records.
         errors: Vec<RecordIndexError>,
     },
-    /// The records cannot be decoded. INVALID_RECORD, except that Kafka reports a codec failure or
-    /// an unknown codec as UNKNOWN_SERVER_ERROR.
+    /// The batch's records cannot be decoded. As in Kafka, the client receives
+    /// `UNKNOWN_SERVER_ERROR` if decompression failed or the codec is unknown, and `INVALID_RECORD`
+    /// in all other cases.
     #[error("{0}")]
     Undecodable(RecordError),
-    /// Re-encoding the records failed. UNKNOWN_SERVER_ERROR.
+    /// The broker failed to re-encode the batch's records. The client receives
+    /// `UNKNOWN_SERVER_ERROR`.
     #[error("{0}")]
     Rewrite(BuildError),
 }
@@ -423,7 +431,8 @@ fn check_records(
     }
 }
 
-/// The fast per-record checks. If one fails, [`record_error`] builds the message.
+/// The key and timestamp rules that each record of a produced batch must satisfy, prepared for fast
+/// checking. If a record fails, [`record_error`] builds the message.
 struct RecordRules {
     needs_key: bool,
     has_window: bool,
@@ -502,7 +511,8 @@ fn record_error(
     None
 }
 
-/// Keeps the payload and builds a new header with the leader's epoch and timestamp.
+/// Prepares a validated batch for the log without re-encoding its records. Only the header is
+/// rebuilt, with the leader's epoch and the final timestamp.
 fn stamped(batch: &RecordBatch, summary: &Summary, options: &ValidateOptions<'_>) -> Validated {
     let mut header = *batch.header();
     let payload = batch.payload();

@@ -20,12 +20,12 @@ fn put_unsigned(out: &mut BytesMut, mut value: u64) {
     out.put_u8(value as u8);
 }
 
-/// Bytes a varint takes.
+/// Returns the size in bytes of `value` when encoded as a zigzag varint.
 pub(crate) fn varint_length(value: i32) -> usize {
     unsigned_length(u64::from(((value << 1) ^ (value >> 31)).cast_unsigned()))
 }
 
-/// Bytes a varlong takes.
+/// Returns the size in bytes of `value` when encoded as a zigzag varlong.
 pub(crate) fn varlong_length(value: i64) -> usize {
     unsigned_length(((value << 1) ^ (value >> 63)).cast_unsigned())
 }

@@ -18,10 +18,11 @@ use crate::json::{Json, Object};
 use crate::tags::Visit;
 use std::collections::BTreeSet;
 
-/// The maximum nesting depth of type definitions, so that the canonical text can be parsed again.
+/// The maximum nesting depth of type definitions in an Avro schema. The limit ensures that the
+/// schema's canonical text can be parsed again.
 const NESTING_MAX: usize = 60;
 
-/// The index of a type in its schema's arena.
+/// The index of an Avro type in its schema's list of types.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TypeId(usize);
 
@@ -30,15 +31,15 @@ pub struct TypeId(usize);
 pub struct AvroSchema {
     types: Vec<Type>,
     root: TypeId,
-    /// The named types defined by references. Their definitions are omitted from this schema's
-    /// text.
+    /// The named Avro types that are defined in other schemas that this schema references. Their
+    /// definitions are omitted from this schema's text.
     referenced: BTreeSet<TypeId>,
 }
 
 /// An Avro type with its custom properties.
 #[derive(Clone, Debug)]
 pub struct Type {
-    /// The kind of type and its definition.
+    /// The kind of Avro type, such as `int` or `record`, with its definition.
     pub kind: Kind,
     /// Custom attributes and logical type attributes.
     pub properties: Object,
@@ -84,7 +85,7 @@ pub struct Named {
     pub name: Name,
     /// The `doc` attribute.
     pub doc: Option<String>,
-    /// Alternative names, used in schema resolution.
+    /// The Avro type's alternative names, used to match a writer's type during schema resolution.
     pub aliases: Vec<Name>,
 }
 
@@ -106,7 +107,7 @@ pub struct Record {
     pub fields: Vec<Field>,
 }
 
-/// A field of a record.
+/// A field of an Avro record type.
 #[derive(Clone, Debug)]
 pub struct Field {
     /// The name of the Avro record field.
@@ -119,7 +120,7 @@ pub struct Field {
     pub default: Option<Json>,
     /// The field's sort order.
     pub order: Order,
-    /// Alternative names, used in schema resolution.
+    /// The Avro field's alternative names, used to match a writer's field during schema resolution.
     pub aliases: Vec<String>,
     /// Custom attributes that Avro does not interpret.
     pub properties: Object,
@@ -128,7 +129,8 @@ pub struct Field {
 /// A field's effect on the sort order of records (the `order` attribute).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Order {
-    /// Ascending. The default, omitted from the schema text.
+    /// Avro records sort by this field in ascending order. This is the default, and is omitted from
+    /// the schema text.
     Ascending,
     /// Records sort by this field in descending order.
     Descending,
@@ -141,20 +143,22 @@ pub enum Order {
 pub struct Enum {
     /// The symbols, in declaration order.
     pub symbols: Vec<String>,
-    /// The symbol that a reader substitutes for an unknown one.
+    /// The Avro enum's default symbol, which a reader uses when the data has a symbol that the
+    /// reader's schema lacks.
     pub default: Option<String>,
 }
 
 impl AvroSchema {
-    /// Parses a schema after its `references`, each of which may refer to earlier ones.
+    /// Parses the Avro schema `text`. `references` holds the texts of the schemas that it depends
+    /// on, and each of those may refer to earlier ones in the list.
     ///
-    /// Set `is_strict` for new schemas only, because older registries accepted invalid
-    /// defaults and names.
+    /// Set `is_strict` for new schemas only, because older registries accepted invalid defaults and
+    /// names.
     pub fn parse(text: &str, references: &[&str], is_strict: bool) -> Result<Self, SchemaError> {
         parse::parse(text, references, is_strict)
     }
 
-    /// Returns the schema text as the Java library prints it.
+    /// Returns the Avro schema's text as Apache Avro's Java library prints it.
     pub fn canonical(&self) -> String {
         print_schema::canonical(self)
     }
@@ -169,7 +173,8 @@ impl AvroSchema {
         print_schema::canonical(&normalize::sorted(self))
     }
 
-    /// Returns the normal form that earlier releases stored, with full names and `name` first.
+    /// Returns the Avro schema's text in the normalized form that earlier Keld releases stored.
+    /// That form uses full type names and puts the `name` attribute first.
     pub fn legacy_normalized(&self) -> String {
         normalize::legacy(self)
     }
@@ -184,7 +189,8 @@ impl AvroSchema {
         matches!(self.get(self.root).kind, Kind::Bytes)
     }
 
-    /// Visits the records and fields that this schema itself defines.
+    /// Calls `visit` for each Avro record type and field that can carry Confluent tags. Types
+    /// defined by referenced schemas are skipped.
     pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
         for (place, Type { kind, properties }) in self.types.iter_mut().enumerate() {
             let Kind::Record(named, record) = kind else { continue };
@@ -284,7 +290,8 @@ impl Name {
         }
     }
 
-    /// The name as written inside the enclosing `namespace`.
+    /// Returns this Avro name as it is written in a definition whose enclosing namespace is
+    /// `namespace`.
     fn within(&self, namespace: Option<&str>) -> String {
         let is_default = self.namespace.is_none() || self.namespace.as_deref() == namespace;
         // A simple name equal to a primitive type's name would be ambiguous.

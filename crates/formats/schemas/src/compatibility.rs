@@ -22,7 +22,7 @@ pub enum Level {
     FullTransitive,
 }
 
-/// All levels with their names.
+/// All Schema Registry compatibility levels with their names.
 const LEVELS: [(Level, &str); 7] = [
     (Level::None, "NONE"),
     (Level::Backward, "BACKWARD"),
@@ -34,7 +34,7 @@ const LEVELS: [(Level, &str); 7] = [
 ];
 
 impl Level {
-    /// Parses a level name, ignoring case.
+    /// Parses the name of a Schema Registry compatibility level, ignoring case.
     pub fn parse(name: &str) -> Option<Self> {
         LEVELS.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(level, _)| *level)
     }
@@ -68,10 +68,12 @@ impl Level {
 /// The JSON Schema compatibility policy for undeclared properties.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum Policy {
-    /// Existing data may hold any value in an undeclared property.
+    /// The JSON Schema compatibility check assumes that existing data may hold any value in a
+    /// property that its schema does not declare.
     #[default]
     Strict,
-    /// Producers are assumed not to write undeclared properties.
+    /// The JSON Schema compatibility check assumes that producers never write properties that their
+    /// schema does not declare.
     Lenient,
 }
 
@@ -87,9 +89,9 @@ pub enum Direction {
 /// A compatibility rule that a schema change violates. Avro rules use Apache Avro's names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Rule {
-    /// The schemas have different formats.
+    /// The two schemas have different formats, such as Avro and Protobuf.
     FormatChanged,
-    /// The comparison exceeded its depth or step limit.
+    /// The compatibility check of the two schemas exceeded its depth or step limit.
     TooComplex,
 
     /// Avro: the writer's type cannot be promoted to the reader's.
@@ -107,15 +109,17 @@ pub enum Rule {
 
     /// JSON Schema: the `type` of a value changed.
     TypeChanged,
-    /// JSON: fewer types are allowed.
+    /// JSON Schema: the reader's schema allows fewer types than the writer's.
     TypeNarrowed,
     /// JSON Schema: the reader's schema allows fewer values than the writer's.
     ValuesNarrowed,
     /// JSON Schema: a limit, such as `maximum` or `minItems`, became stricter.
     LimitTightened,
-    /// JSON: a property was added to an open content model.
+    /// JSON Schema: a property was added to an object that allowed undeclared properties (an open
+    /// content model).
     PropertyAdded,
-    /// JSON: a property was removed from a closed content model.
+    /// JSON Schema: a property was removed from an object that forbids undeclared properties (a
+    /// closed content model).
     PropertyRemoved,
     /// JSON: the schema for additional properties became stricter.
     OtherPropertiesNarrowed,

@@ -181,7 +181,8 @@ impl Json {
         }
     }
 
-    /// Semantic equality: 1 equals 1.0, and key order is ignored.
+    /// Whether two JSON values are semantically equal: 1 equals 1.0, and the order of object keys
+    /// is ignored.
     pub fn means(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Integer(a), Self::Integer(b)) => a == b,

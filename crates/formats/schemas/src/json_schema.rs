@@ -26,7 +26,8 @@ pub enum Draft {
     Six,
     /// Draft 7: adds `if`, `then` and `else`. The default if `$schema` is absent.
     Seven,
-    /// 2019-09: adds `$defs`, `dependentRequired`, `unevaluatedProperties` and siblings of `$ref`.
+    /// JSON Schema draft 2019-09, which adds `$defs`, `dependentRequired` and
+    /// `unevaluatedProperties`, and allows other keywords next to `$ref`.
     Draft2019,
     /// JSON Schema draft 2020-12, which adds `prefixItems`.
     Draft2020,
@@ -83,7 +84,8 @@ impl JsonSchema {
         self.documents.root().get("properties").is_some_and(|all| all.get(name).is_some())
     }
 
-    /// Checks that values can be validated, which needs every pattern to compile.
+    /// Checks that the JSON Schema can be compiled into a validator. This requires that all its
+    /// regular expressions compile.
     pub(crate) fn check_compiles(&self) -> Result<(), SchemaError> {
         self.compile().map(drop)
     }

@@ -188,8 +188,9 @@ impl Schema {
         }
     }
 
-    /// Returns a text that is equal for all spellings of a schema: the normalized text, with Avro
-    /// references inlined and Protobuf tags in one notation. It is for comparison, not for storage.
+    /// Returns a text that is equal for equivalent schemas, however they are written. It is the
+    /// normalized text, with Avro references inlined and Confluent's Protobuf tags in one notation.
+    /// Use it for comparison, not for storage.
     pub fn equivalence_key(&self) -> String {
         match self {
             Self::Avro(schema) => schema.resolved_normalized(),
@@ -209,7 +210,8 @@ impl Schema {
         }
     }
 
-    /// Returns the record name, as used by subject name strategies.
+    /// Returns the name of the schema's top-level type, which Schema Registry's subject name
+    /// strategies use as the record name.
     pub fn name(&self) -> Option<String> {
         match self {
             Self::Avro(schema) => schema.name(),

@@ -13,8 +13,9 @@ use crate::{Schema, SchemaError};
 const NO_INDEXES: &str = "the Protobuf message indexes are malformed";
 
 impl Schema {
-    /// Validates a payload against this schema. `header_indexes` holds the bytes after the schema ID, if
-    /// that was in a record header.
+    /// Validates a serialized record key or value against this schema. If the schema ID came in a
+    /// record header, `header_indexes` holds the header's bytes after the ID (the Protobuf message
+    /// indexes).
     pub fn check_data(
         &self,
         header_indexes: Option<&[u8]>,
@@ -63,8 +64,9 @@ impl Schema {
         }
     }
 
-    /// Returns the full name of the payload's record type, for subject name strategies. For
-    /// Protobuf it depends on the message indexes.
+    /// Returns the full name of the type that `data` is encoded as, for Schema Registry's subject
+    /// name strategies. For Protobuf, the message indexes in `header_indexes` or `data` select the
+    /// type.
     pub fn name_of_data(&self, header_indexes: Option<&[u8]>, data: &[u8]) -> Option<String> {
         match self {
             Self::Protobuf(schema) => schema.name_of(&message(header_indexes, data)?.0).ok(),

@@ -45,7 +45,7 @@ struct Import {
 /// A `.proto` file. Comments are not kept.
 #[derive(Clone, PartialEq, Debug, Default)]
 struct File {
-    /// `proto2` or `proto3`, if declared.
+    /// The `.proto` file's `syntax` declaration, `proto2` or `proto3`, if it has one.
     syntax: Option<String>,
     package: Option<String>,
     imports: Vec<String>,
@@ -95,7 +95,8 @@ enum Label {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum FieldType {
-    /// A scalar, or the name of a message or enum as it was written.
+    /// A Protobuf field type given by name: a scalar type, or a message or enum as written in the
+    /// `.proto` file.
     Plain(String),
     Group(String),
     Map(String, String),
@@ -154,7 +155,8 @@ struct Method {
     options: Vec<ProtoOption>,
 }
 
-/// An option with its value: `java_package`, `(my.option).part`.
+/// A Protobuf option with its value. The option's name may be built in (`java_package`) or custom
+/// (`(my.option).part`).
 #[derive(Clone, PartialEq, Debug)]
 struct ProtoOption {
     name: String,
@@ -163,7 +165,7 @@ struct ProtoOption {
 
 #[derive(Clone, PartialEq, Debug)]
 enum Value {
-    /// A number, a boolean or an enum constant.
+    /// An unquoted Protobuf option value: a number, a boolean or an enum constant.
     Word(String),
     Text(String),
     Members(Vec<(String, Value)>),
@@ -189,7 +191,8 @@ impl ProtobufSchema {
         Ok(schema)
     }
 
-    /// Adds the built-in files that `file` and `imports` need, and indexes all definitions.
+    /// Builds a Protobuf schema from a parsed `file` and its `imports`. Adds the built-in `.proto`
+    /// files that they need, and indexes all definitions by name.
     fn link(file: File, mut imports: Vec<Import>) -> Result<Self, SchemaError> {
         let files = imports.iter().map(|import| &*import.file).chain([&file]);
         let mut wanted: Vec<String> = files.flat_map(import_paths).collect();
@@ -218,7 +221,8 @@ impl ProtobufSchema {
         print_schema::text(&self.names.normalized(&self.file))
     }
 
-    /// Returns the normalized text as a descriptor would give it: with tags in one notation, and
+    /// Returns a text that is equal for equivalent Protobuf schemas, whether they came as `.proto`
+    /// text or as a descriptor. It is the normalized text with Confluent tags in one notation and
     /// enums after messages.
     pub(crate) fn equivalence_key(&self) -> String {
         let mut schema = self.clone();
@@ -269,7 +273,7 @@ impl ProtobufSchema {
         })
     }
 
-    /// The full name of the first message.
+    /// Returns the full name of the first message in the `.proto` file.
     pub fn name(&self) -> Option<String> {
         let first = self.file.types.iter().find_map(|definition| match definition {
             Definition::Message(message) => Some(&message.name),
@@ -387,8 +391,8 @@ impl Label {
 }
 
 impl Message {
-    /// Returns the key and value types if this message is a valid map entry that was written out as
-    /// a message instead of with `map<K, V>`.
+    /// If this Protobuf message is a valid map entry type, returns the map's key and value types.
+    /// Such a message is the explicit form of a `map<K, V>` declaration.
     fn map_entry(&self) -> Option<(&str, &str)> {
         let is_set = |option: &ProtoOption| {
             option.name == "map_entry"

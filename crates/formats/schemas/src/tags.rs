@@ -14,7 +14,8 @@ use crate::json::{Json, Object};
 use crate::{Schema, SchemaError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum length of a path in a tag change, in bytes.
+/// The maximum length in bytes of the path that identifies a schema element in a request to change
+/// Confluent tags.
 const PATH_BYTES_MAX: usize = 10_000;
 
 /// The maximum total size in bytes of the paths in a listing of a schema's tagged elements. A
@@ -35,7 +36,7 @@ pub struct Tagged {
     pub tags: Vec<String>,
 }
 
-/// Tags to add to or remove from a record or field.
+/// Confluent tags to add to or remove from a record type or field of a schema.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TagChange {
     /// `true` to add the tags, `false` to remove them.
@@ -47,11 +48,13 @@ pub struct TagChange {
 /// A schema element that can carry tags.
 pub(crate) trait Taggable {
     fn tags(&self) -> Vec<String>;
-    /// Replaces the tags. An empty list removes the attribute.
+    /// Replaces the schema element's Confluent tags. An empty list removes the attribute that holds
+    /// them.
     fn set_tags(&mut self, tags: Vec<String>);
 }
 
-/// A visitor called once per taggable element, with its path and whether it is a field.
+/// A callback that is called once for each schema element that can carry Confluent tags. It
+/// receives the element's path, whether the element is a field, and the element.
 pub(crate) type Visit<'a> = dyn FnMut(&str, bool, &mut dyn Taggable) + 'a;
 
 impl Taggable for Object {
@@ -81,7 +84,7 @@ impl Schema {
         }
     }
 
-    /// Every record and field that has tags.
+    /// Returns every record type and field of the schema that has Confluent tags.
     pub fn tags(&mut self) -> Result<Vec<Tagged>, SchemaError> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         self.visit(&mut |path, is_field, place| {

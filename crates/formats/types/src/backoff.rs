@@ -23,7 +23,8 @@ impl Backoff {
         delay
     }
 
-    /// The delay that follows `earlier_failures` failures, for callers that count attempts themselves.
+    /// Returns the retry delay after a failure that was preceded by `earlier_failures` others. It
+    /// is for callers that count attempts themselves.
     pub fn delay_after(&self, earlier_failures: u32) -> Duration {
         self.initial.saturating_mul(2_u32.saturating_pow(earlier_failures)).min(self.max)
     }

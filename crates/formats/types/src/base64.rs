@@ -23,12 +23,13 @@ pub fn encode_url(bytes: &[u8]) -> String {
     prelude::BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// Decodes exactly the texts that [`encode`] produces.
+/// Decodes standard, padded Base64. Accepts only text that [`encode`] can produce.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     prelude::BASE64_STANDARD.decode(text).ok()
 }
 
-/// Decodes exactly the texts that [`encode_url`] produces, such as the parts of a JWT.
+/// Decodes URL-safe Base64 without padding, such as the parts of a JWT. Accepts only text that
+/// [`encode_url`] can produce.
 pub fn decode_url(text: &str) -> Option<Vec<u8>> {
     prelude::BASE64_URL_SAFE_NO_PAD.decode(text).ok()
 }

@@ -4,7 +4,7 @@ use crate::newtype::{integer_newtype, string_newtype};
 use crate::uuid::Uuid;
 
 integer_newtype! {
-    /// A node (`node.id`); brokers and controllers share the number space.
+    /// The ID of a node (`node.id`). Brokers and controllers share one ID space.
     BrokerId(i32)
 }
 integer_newtype! {
@@ -46,7 +46,7 @@ impl DirectoryId {
     /// The directory ID of a replica that the broker has not yet assigned to a log directory
     /// (KIP-858).
     pub const UNASSIGNED: Self = Self(Uuid::from_parts(0, 0));
-    /// A directory that is offline (KIP-858).
+    /// The directory ID of a replica whose log directory is offline (KIP-858).
     pub const LOST: Self = Self(Uuid::from_parts(0, 1));
     /// The directory ID of a replica that was created before log directories had IDs (KIP-858).
     pub const MIGRATING: Self = Self(Uuid::from_parts(0, 2));
@@ -61,7 +61,8 @@ impl DirectoryId {
         self.0
     }
 
-    /// Whether this is one of the first hundred IDs, which are reserved for special values.
+    /// Whether this is one of the first hundred log directory IDs, which Kafka reserves for special
+    /// values.
     pub fn is_reserved(self) -> bool {
         self.0.most_significant() == 0 && self.0.least_significant() < 100
     }

@@ -8,50 +8,55 @@
 /// A protocol bug that a test can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InjectedBug {
-    /// The high watermark advances and `acks=all` is accepted below `min.insync.replicas`.
+    /// Injected bug: the high watermark advances and `acks=all` writes are accepted although the
+    /// ISR is smaller than `min.insync.replicas`.
     MinIsrIgnored,
-    /// An `acks=all` request is acknowledged before the record is committed.
+    /// Injected bug: an `acks=all` request is acknowledged before the record is committed.
     AcknowledgedUncommitted,
-    /// A deposed leader acknowledges its pending appends.
+    /// Injected bug: a broker that has lost leadership still acknowledges its pending appends.
     AcknowledgedAfterDeposed,
-    /// The leader does not tell a follower that their logs diverge.
+    /// Injected bug: the leader does not tell a follower that their logs diverge.
     DivergenceNotReported,
-    /// An ISR shrink takes effect before the controller confirms it.
+    /// Injected bug: an ISR shrink takes effect before the controller confirms it.
     ShrinkCountsEarly,
-    /// The high watermark advances as soon as one follower has the records, instead of all in-sync
-    /// replicas.
+    /// Injected bug: the high watermark advances as soon as one follower has the records, instead
+    /// of all in-sync replicas.
     AnyFollowerCommits,
-    /// The leader counts its unsynced records as durable.
+    /// Injected bug: the leader counts records that it has not synced to disk as durable.
     LeaderCountsUnsynced,
-    /// A follower reports records to the leader as durable before it has synced them to disk.
+    /// Injected bug: a follower reports records to the leader as durable before it has synced them
+    /// to disk.
     FollowerTellsUnsynced,
-    /// A log flush completes without syncing to disk.
+    /// Injected bug: a log flush completes without syncing to disk.
     FlushWithoutSync,
-    /// Duplicate batches from producer retries are not detected.
+    /// Injected bug: duplicate batches from producer retries are not detected.
     RetryNotRecognized,
-    /// The controller elects any live replica as leader, even one that is not in sync.
+    /// Injected bug: the controller elects any live replica as leader, even one that is not in
+    /// sync.
     AnyReplicaElected,
-    /// A voter grants its vote to every candidate.
+    /// Injected bug: a KRaft voter grants its vote although it has already voted for another
+    /// candidate in the same epoch.
     VotesTwice,
-    /// A quorum voter does not sync its vote to disk.
+    /// Injected bug: a KRaft voter does not sync its vote to disk.
     VoteNotSynced,
-    /// The quorum leader counts its unsynced records as durable.
+    /// Injected bug: the KRaft leader counts records that it has not synced to disk as durable.
     ControllerCountsUnsynced,
-    /// `read_committed` consumers do not get the list of aborted transactions.
+    /// Injected bug: `read_committed` consumers do not get the list of aborted transactions.
     AbortedNotReported,
-    /// A transaction marker is not retried if the partition rejects it.
+    /// Injected bug: a transaction marker is not retried if the partition rejects it.
     MarkerGivenUp,
-    /// A cluster link trusts the end offset that the source cluster's leader reports, without
-    /// asking the other source brokers.
+    /// Injected bug: a cluster link trusts the end offset that the source cluster's leader reports,
+    /// without asking the other source brokers.
     SourceLeaderTrusted,
-    /// A cluster link's check against the source cluster passes although the source topic has more
-    /// partitions than its mirror.
+    /// Injected bug: a cluster link confirms a mirror's end offsets although the source topic has
+    /// more partitions than the mirror.
     AddedPartitionsIgnored,
-    /// A cluster link's status omits the partitions that no broker is fetching.
+    /// Injected bug: a cluster link's status omits the partitions that no broker is fetching.
     UnfollowedPartitionsSkipped,
-    /// A cluster link reports unknown lag as zero.
+    /// Injected bug: a cluster link reports unknown lag as zero.
     UnknownLagIsZero,
-    /// A cluster link overwrites the offsets of a group that has committed on the mirror.
+    /// Injected bug: a cluster link overwrites the offsets of a group that has committed on the
+    /// mirror topic.
     LinkOverwritesOffsets,
 }
 

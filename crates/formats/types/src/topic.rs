@@ -55,10 +55,12 @@ impl fmt::Display for InvalidTopicName {
 impl std::error::Error for InvalidTopicName {}
 
 impl TopicName {
-    /// The longest name: 249, so that `name-partition.<uuid>-delete` fits a file name.
+    /// The maximum length of a topic name. It is 249 so that the directory name
+    /// `name-partition.<uuid>-delete` fits the file name limit.
     pub const LENGTH_MAX: usize = 249;
 
-    /// Whether the name is one of the coordinators' own topics.
+    /// Whether this is one of the internal topics `__consumer_offsets`, `__transaction_state` and
+    /// `__share_group_state`.
     pub fn is_internal(&self) -> bool {
         matches!(
             self.as_str(),
@@ -66,7 +68,8 @@ impl TopicName {
         )
     }
 
-    /// Two names collide when they differ only in `.` and `_` (metric names cannot tell them apart).
+    /// Whether two topic names collide because they differ only in `.` and `_`, which metric names
+    /// cannot tell apart.
     pub fn collides_with(&self, other: &Self) -> bool {
         self.as_str().replace('.', "_") == other.as_str().replace('.', "_")
     }
@@ -75,7 +78,7 @@ impl TopicName {
 impl FromStr for TopicName {
     type Err = InvalidTopicName;
 
-    /// The checks and messages of Kafka's `Topic.validate`.
+    /// Parses a topic name, with the same checks and error messages as Kafka's `Topic.validate`.
     fn from_str(name: &str) -> Result<Self, InvalidTopicName> {
         let refuse = |why: &str| Err(InvalidTopicName(format!("Topic name is invalid: {why}")));
         if name.is_empty() {

@@ -95,7 +95,8 @@ impl std::error::Error for InvalidUuid {}
 impl FromStr for Uuid {
     type Err = InvalidUuid;
 
-    /// Accepts what Java's decoder accepts: 22 characters, or 24 with padding.
+    /// Parses a Kafka UUID from base64url text. Like Java's decoder, it accepts 22 characters, or
+    /// 24 with padding.
     fn from_str(text: &str) -> Result<Self, InvalidUuid> {
         let bytes = base64::decode_url_lenient(text).filter(|_| matches!(text.len(), 22 | 24));
         let bytes = bytes.and_then(|bytes| bytes.try_into().ok());

@@ -3,7 +3,8 @@
 use crate::{ApiKey, VersionRange};
 
 impl ApiKey {
-    /// The versions to list in an ApiVersions response for a fully supported API.
+    /// Returns the versions of this API to list in an ApiVersions response, if the broker supports
+    /// the API fully.
     ///
     /// An unstable latest version is included only with `unstable`
     /// (`unstable.api.versions.enable`). Produce is advertised from version 0 although only 3 and

@@ -6,8 +6,8 @@
 use crate::messages::describe_groups_response::DescribedGroupMember;
 use bytes::Bytes;
 
-/// The number of the tagged field that marks a group member that a rebalance is waiting for. It is
-/// far above Kafka's own tags, which count up from 0.
+/// The number of the DescribeGroups tagged field with which Keld marks a group member as holding up
+/// a rebalance. It is far above Kafka's own tags, which count up from 0.
 const TAG: u32 = 27_501;
 
 impl DescribedGroupMember {

@@ -22,12 +22,14 @@ const ELEMENTS_MAX: usize = 1_000_000;
 /// Maximum number of tagged fields in a struct, as in Kafka 4.4.
 const TAGS_MAX: u32 = 10_000;
 
-/// The fixed part of the memory that decoded array elements may use per message, in bytes. It is
-/// enough for legitimate messages of any shape.
+/// The base memory budget, in bytes, for the decoded array elements of one Kafka message. The
+/// decoder adds an amount proportional to the input size. The base is enough for legitimate
+/// messages of any shape.
 const ELEMENT_BYTES_BASE: usize = 16 << 20;
 
 /// The bytes of memory that decoded array elements may use per byte of input, on top of
-/// `ELEMENT_BYTES_BASE`. Legitimate elements have content and need less than 4.
+/// `ELEMENT_BYTES_BASE`. Legitimate messages, whose elements are not empty, need less than 4 bytes
+/// per input byte.
 const ELEMENT_BYTES_FACTOR: usize = 8;
 
 /// A zero-copy cursor that decodes Kafka protocol types from a buffer.
@@ -142,7 +144,7 @@ impl Decoder {
         self.array().map(Uuid::from_bytes)
     }
 
-    /// An unsigned variable-length integer of at most five bytes.
+    /// Reads an unsigned varint of at most five bytes.
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         let position = self.position();
         let mut value = 0u32;
@@ -229,7 +231,7 @@ impl Decoder {
         Ok(self.bytes_or_null(flexible, nullable, field)?.map(Records::from))
     }
 
-    /// A nullable struct: a presence byte, then the struct.
+    /// Reads a nullable struct, which is encoded as a presence byte followed by the struct.
     pub fn struct_or_null<T: Decode>(
         &mut self,
         version: i16,
@@ -246,7 +248,7 @@ impl Decoder {
         }
     }
 
-    /// A nullable struct inside a tagged field, where null is 0 instead of −1.
+    /// Reads a nullable struct inside a tagged field, where the marker for null is 0 instead of −1.
     pub fn tagged_struct_or_null<T: Decode>(
         &mut self,
         version: i16,
@@ -274,7 +276,7 @@ impl Decoder {
         }
     }
 
-    /// Reads `count` elements that take at least `element` bytes each.
+    /// Reads `count` array elements, each of which has an encoded size of at least `element` bytes.
     pub(crate) fn elements<T>(
         &mut self,
         count: usize,
@@ -300,7 +302,7 @@ impl Decoder {
         Ok(elements)
     }
 
-    /// An array of structs.
+    /// Reads an array of structs.
     pub fn structs<T: Decode>(
         &mut self,
         version: i16,
@@ -311,7 +313,7 @@ impl Decoder {
         self.elements(count, T::MIN_LENGTH, field, |input| T::decode(input, version))
     }
 
-    /// An array of structs that is null in some versions.
+    /// Reads an array of structs that some API versions allow to be null.
     pub fn structs_or_null<T: Decode>(
         &mut self,
         version: i16,
@@ -337,7 +339,7 @@ impl Decoder {
         self.elements(count, least, field, |input| input.string(flexible, field))
     }
 
-    /// An array of strings.
+    /// Reads an array of strings.
     pub fn strings(
         &mut self,
         flexible: bool,
@@ -347,7 +349,7 @@ impl Decoder {
         self.string_elements(count, flexible, field)
     }
 
-    /// An array of strings that is null in some versions.
+    /// Reads an array of strings that some API versions allow to be null.
     pub fn strings_or_null(
         &mut self,
         flexible: bool,
@@ -360,7 +362,7 @@ impl Decoder {
             .transpose()
     }
 
-    /// An array of values of fixed width.
+    /// Reads an array of fixed-width values, such as `int32`.
     pub fn plains<T: Plain>(
         &mut self,
         flexible: bool,
@@ -370,7 +372,7 @@ impl Decoder {
         self.elements(count, T::LENGTH, field, T::read)
     }
 
-    /// An array of values of fixed width that is null in some versions.
+    /// Reads an array of fixed-width values that some API versions allow to be null.
     pub fn plains_or_null<T: Plain>(
         &mut self,
         flexible: bool,
@@ -383,7 +385,7 @@ impl Decoder {
             .transpose()
     }
 
-    /// Begins the tagged fields of a struct.
+    /// Starts reading the tagged fields at the end of a struct.
     pub fn tags(&mut self, flexible: bool) -> Result<Tags, DecodeError> {
         if !flexible {
             return Ok(Tags { left: 0 });
@@ -402,7 +404,8 @@ impl Decoder {
         Ok(Tags { left: count })
     }
 
-    /// The next tagged field: its tag and its bytes.
+    /// Reads a struct's next tagged field, and returns its tag and a decoder over its bytes.
+    /// Returns `None` after the last tagged field.
     pub fn next_tag(&mut self, tags: &mut Tags) -> Result<Option<(u32, Self)>, DecodeError> {
         let Some(left) = tags.left.checked_sub(1) else { return Ok(None) };
         tags.left = left;

@@ -14,8 +14,8 @@ pub struct Encoded {
 pub enum EncodedPart {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A file range that is not held in memory. The code that sends the message identifies it by
-    /// `handle` (see [`crate::RecordsPart::External`]).
+    /// A part of the message that is a range of a file and is not held in memory. The code that
+    /// sends the message identifies the range by `handle` (see [`crate::RecordsPart::External`]).
     External {
         /// The identifier by which the code that sends the message finds the file range.
         handle: u32,

@@ -22,8 +22,8 @@ const LENGTH_MAX: usize = i32::MAX as usize;
 /// A writer of Kafka protocol types that builds an encoded message.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    /// The finished parts of the message. Their buffers stay mutable so that the frame length can
-    /// be filled in last.
+    /// The finished byte buffers and file ranges of the message being encoded. The buffers stay
+    /// mutable so that the frame's length prefix can be filled in last.
     parts: Vec<Part>,
     buffer: BytesMut,
 }
@@ -153,7 +153,7 @@ impl Encoder {
         self.buffer.put_slice(value.as_bytes());
     }
 
-    /// An unsigned variable-length integer.
+    /// Writes an unsigned varint.
     pub fn unsigned_varint(&mut self, value: u32) {
         let (bytes, length) = varint(value);
         self.buffer.put_slice(&bytes[..length]);
@@ -302,7 +302,7 @@ impl Encoder {
         }
     }
 
-    /// A nullable struct: a presence byte, then the struct.
+    /// Writes a nullable struct as a presence byte followed by the struct.
     pub fn struct_or_null<T: Encode>(
         &mut self,
         value: Option<&T>,
@@ -325,7 +325,8 @@ impl Encoder {
         }
     }
 
-    /// A nullable struct inside a tagged field, where null is 0 instead of −1.
+    /// Writes a nullable struct inside a tagged field, where the marker for null is 0 instead of
+    /// −1.
     pub fn tagged_struct_or_null<T: Encode>(
         &mut self,
         value: Option<&T>,
@@ -339,7 +340,7 @@ impl Encoder {
         self.struct_or_null(value, version, true, field)
     }
 
-    /// An array of structs.
+    /// Writes an array of structs.
     pub fn structs<T: Encode>(
         &mut self,
         values: &[T],
@@ -351,7 +352,7 @@ impl Encoder {
         values.iter().try_for_each(|value| value.encode(self, version))
     }
 
-    /// An array of structs that is null in some versions.
+    /// Writes an array of structs that some API versions allow to be null.
     pub fn structs_or_null<T: Encode>(
         &mut self,
         values: Option<&Vec<T>>,
@@ -366,7 +367,7 @@ impl Encoder {
         }
     }
 
-    /// An array of strings.
+    /// Writes an array of strings.
     pub fn strings(
         &mut self,
         values: &[Str],
@@ -377,7 +378,7 @@ impl Encoder {
         values.iter().try_for_each(|value| self.string(value, flexible, field))
     }
 
-    /// An array of strings that is null in some versions.
+    /// Writes an array of strings that some API versions allow to be null.
     pub fn strings_or_null(
         &mut self,
         values: Option<&Vec<Str>>,
@@ -391,7 +392,7 @@ impl Encoder {
         }
     }
 
-    /// An array of values of fixed width.
+    /// Writes an array of fixed-width values, such as `int32`.
     pub fn plains<T: Plain>(
         &mut self,
         values: &[T],
@@ -405,7 +406,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// An array of values of fixed width that is null in some versions.
+    /// Writes an array of fixed-width values that some API versions allow to be null.
     pub fn plains_or_null<T: Plain>(
         &mut self,
         values: Option<&Vec<T>>,
@@ -419,14 +420,16 @@ impl Encoder {
         }
     }
 
-    /// Begins the tagged fields of a struct.
+    /// Starts writing a struct's tagged fields. `unknown` holds the tagged fields that the struct's
+    /// schema does not define, which are written too.
     pub fn begin_tags<'a>(&mut self, unknown: &'a TaggedFields) -> TagWriter<'a> {
         let start = self.buffer.len();
         self.buffer.put_u8(0);
         TagWriter { unknown, next: 0, start, count: 0, value: 0 }
     }
 
-    /// Begins the tagged field `tag`; unknown fields with lower tags go before it.
+    /// Starts writing the tagged field `tag`. To keep tags in ascending order, first writes the
+    /// struct's unknown tagged fields that have lower tags.
     pub fn begin_tag(&mut self, tags: &mut TagWriter<'_>, tag: u32) -> Result<(), EncodeError> {
         self.unknown_tags(tags, Some(tag))?;
         tags.count += 1;
@@ -435,7 +438,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the tagged field: its length is put before its value.
+    /// Finishes the tagged field being written by inserting its length before its value.
     pub fn end_tag(&mut self, tags: &TagWriter<'_>) -> Result<(), EncodeError> {
         let length = self.buffer.len() - tags.value;
         let Ok(prefix) = u32::try_from(length) else {
@@ -497,7 +500,8 @@ impl Encoder {
         self.buffer[position..position + length].copy_from_slice(&bytes[..length]);
     }
 
-    /// Encodes the unknown tagged fields of a struct that defines none in this version.
+    /// Writes the tagged fields of a struct whose schema defines none in this version, so that all
+    /// of them are unknown fields.
     pub fn tagged_fields(
         &mut self,
         unknown: &TaggedFields,

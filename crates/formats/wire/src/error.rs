@@ -13,7 +13,7 @@ pub enum DecodeError {
         /// The number of bytes left in the input.
         remaining: usize,
     },
-    /// A length is larger than the rest of the input.
+    /// The length that the input declares for a field is larger than the rest of the input.
     #[error("{field} has length {length}, but only {remaining} bytes are left")]
     LengthBeyondEnd {
         /// The name of the field being decoded, as `Struct.Field`.
@@ -31,7 +31,7 @@ pub enum DecodeError {
         /// The length that the input declares for the string.
         length: usize,
     },
-    /// An array counts more elements than the rest of the input can hold.
+    /// An array declares more elements than the rest of the input can hold.
     #[error(
         "{field} counts {count} elements of at least {element} bytes, but only {remaining} bytes are left"
     )]
@@ -82,7 +82,8 @@ pub enum DecodeError {
         /// The number of bytes left in the input.
         remaining: usize,
     },
-    /// A tagged field is known, but not in this version.
+    /// The input has a tagged field that the schema defines, but not for the message version being
+    /// decoded.
     #[error("tag {tag} is not valid in version {version} of {message}")]
     TagNotInVersion {
         /// The name of the struct that contains the tagged field.
@@ -97,10 +98,10 @@ pub enum DecodeError {
     TagLength {
         /// The number of the tagged field.
         tag: u32,
-        /// The unread bytes in the field.
+        /// The number of bytes of the tagged field that were left over after its value was decoded.
         left: usize,
     },
-    /// The message does not exist in this version.
+    /// The Kafka message type does not support the version being decoded.
     #[error("version {version} of {message} is not supported")]
     UnsupportedVersion {
         /// The name of the message type.
@@ -119,7 +120,7 @@ pub enum DecodeError {
 /// Why a message cannot be written at a version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    /// The message does not exist in this version.
+    /// The Kafka message type does not support the version being encoded.
     #[error("version {version} of {message} is not supported")]
     UnsupportedVersion {
         /// The name of the message type.
@@ -127,7 +128,8 @@ pub enum EncodeError {
         /// The unsupported message version.
         version: i16,
     },
-    /// A non-ignorable field is set, but does not exist in this version.
+    /// A field has a non-default value, but the message version being encoded lacks the field and
+    /// the schema does not mark it `ignorable`.
     #[error("{field} is set, but does not exist in version {version}")]
     NotInVersion {
         /// The name of the field that this message version lacks, as `Struct.Field`.
@@ -151,7 +153,8 @@ pub enum EncodeError {
         /// The largest length that can be written.
         limit: usize,
     },
-    /// Unknown tagged fields are set on a version without tagged fields.
+    /// A struct holds unknown tagged fields, but the message version being encoded does not support
+    /// tagged fields.
     #[error("{message} has unknown tagged fields, which version {version} cannot carry")]
     TagsNotSupported {
         /// The name of the struct that has the unknown tagged fields.

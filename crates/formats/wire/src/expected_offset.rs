@@ -23,8 +23,8 @@ impl PartitionProduceData {
         self
     }
 
-    /// The offset at which the batch must be appended, if set. A malformed value yields
-    /// `Offset::NONE`, which matches no log.
+    /// Returns the base offset that the producer requires for this batch, if it set one. A
+    /// malformed value yields `Offset::NONE`, which never equals a log's end offset.
     pub fn expected_offset(&self) -> Option<Offset> {
         let value = self.unknown_tagged_fields.get(TAG)?;
         Some(

@@ -26,7 +26,7 @@ const FILTER_BYTES_MAX: usize = 1024;
 /// A broker-side fetch filter, in the syntax of `keld consume --grep` and `--where`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FetchFilter {
-    /// Patterns that must all occur in a matching record.
+    /// The regular expressions that must all match a record for it to pass the fetch filter.
     pub patterns: Vec<Str>,
     /// Conditions that a matching record must all satisfy.
     pub conditions: Vec<Str>,
@@ -37,7 +37,8 @@ pub struct FetchFilter {
 /// The records that a broker skipped in a filtered fetch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SkippedRecords {
-    /// The offset to fetch next. All earlier records were returned or do not match.
+    /// The offset that the consumer should fetch next. Every earlier record was either returned or
+    /// skipped because it does not match the fetch filter.
     pub next: Offset,
     /// The number of skipped records.
     pub records: u64,
@@ -64,7 +65,8 @@ impl FetchRequest {
         }
     }
 
-    /// Returns the request's filter and its end offset, if present and valid.
+    /// Returns the Fetch request's record filter and the offset below which the broker may apply
+    /// it. Returns `None` if the filter is absent or invalid.
     pub fn sought(&self) -> Option<(FetchFilter, Offset)> {
         let value = self.unknown_tagged_fields.get(TAG)?;
         let mut input = (value.len() <= FILTER_BYTES_MAX).then(|| Decoder::new(value.clone()))?;
@@ -80,14 +82,16 @@ impl FetchRequest {
 }
 
 impl PartitionData {
-    /// Reports the skipped records to the consumer.
+    /// Adds to this partition's Fetch response a summary of the records that the broker skipped
+    /// because they do not match the fetch filter.
     pub fn set_skipped_records(&mut self, sifted: SkippedRecords) {
         let SkippedRecords { next, records, bytes } = sifted;
         let words = [next.get().to_be_bytes(), records.to_be_bytes(), bytes.to_be_bytes()];
         self.unknown_tagged_fields.insert(TAG, words.concat().into());
     }
 
-    /// The records that the broker skipped, if it applied the filter.
+    /// Returns a summary of the records that the broker skipped in this partition, if it applied
+    /// the request's fetch filter.
     pub fn sifted(&self) -> Option<SkippedRecords> {
         let (words, _) = self.unknown_tagged_fields.get(TAG)?.as_chunks::<8>();
         let [next, records, bytes] = *words.first_chunk()?;

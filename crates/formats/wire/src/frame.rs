@@ -34,7 +34,8 @@ pub enum FrameError {
     },
 }
 
-/// The length of the frame that follows `prefix`, if it is at most `limit`.
+/// Decodes the length prefix of a Kafka request or response frame. Fails if the length is negative
+/// or exceeds `limit`.
 #[inline]
 pub fn frame_length(prefix: [u8; FRAME_LENGTH_BYTES], limit: usize) -> Result<usize, FrameError> {
     let length = i32::from_be_bytes(prefix);

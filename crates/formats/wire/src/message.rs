@@ -4,22 +4,22 @@ use bytes::Bytes;
 
 use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Request, Response, VersionRange};
 
-/// A struct that can be written at a version.
+/// A Kafka protocol struct that can be encoded in a given message version.
 pub trait Encode {
     /// Encodes the struct at `version`.
     fn encode(&self, out: &mut Encoder, version: i16) -> Result<(), EncodeError>;
 }
 
-/// A struct that can be read at a version.
+/// A Kafka protocol struct that can be decoded from a given message version.
 pub trait Decode: Sized {
-    /// The minimum encoded size in any version, at least 1 byte.
+    /// The smallest encoded size of the struct in any message version, in bytes. It is at least 1.
     const MIN_LENGTH: usize;
 
     /// Decodes the struct, slicing strings, bytes and records from the input without copying.
     fn decode(input: &mut Decoder, version: i16) -> Result<Self, DecodeError>;
 }
 
-/// A top-level message, as defined by one schema file.
+/// A top-level Kafka protocol message, as defined by one of Kafka's JSON message schemas.
 pub trait Message: Encode + Decode + Default {
     /// The message's name in Kafka.
     const NAME: &'static str;

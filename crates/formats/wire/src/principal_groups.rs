@@ -10,7 +10,8 @@ const TAG: u32 = 10_000;
 const FIELD: &str = "DefaultPrincipalData.Groups";
 
 impl DefaultPrincipalData {
-    /// Adds the groups that the principal is a member of.
+    /// Attaches the principal's group memberships to the principal data of a request that is
+    /// forwarded to the controller.
     pub fn set_groups(&mut self, groups: &[String]) -> Result<(), EncodeError> {
         if groups.is_empty() {
             return Ok(());
@@ -22,7 +23,8 @@ impl DefaultPrincipalData {
         Ok(())
     }
 
-    /// The principal's groups, which only Keld brokers send.
+    /// Returns the group memberships of a forwarded request's principal. Only Keld brokers send
+    /// them.
     pub fn groups(&self) -> Result<Vec<String>, DecodeError> {
         let Some(groups) = self.unknown_tagged_fields.get(TAG) else { return Ok(Vec::new()) };
         let groups = Decoder::new(groups.clone()).strings(true, FIELD)?;

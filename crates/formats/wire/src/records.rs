@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-/// Records of one partition, in order. Decoding gives one part that slices the received buffer.
+/// The encoded record batches of one partition in a request or response, as a sequence of byte
+/// buffers and file ranges. After decoding there is a single buffer, which is a slice of the
+/// received message.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Records {
     parts: SmallVec<[RecordsPart; 1]>,
@@ -45,12 +47,13 @@ impl Records {
         Self::default()
     }
 
-    /// The parts in order; none of them is empty.
+    /// Returns the byte buffers and file ranges that make up the record data, in order. None of
+    /// them is empty.
     pub fn parts(&self) -> &[RecordsPart] {
         &self.parts
     }
 
-    /// Adds a part at the end; an empty one is dropped.
+    /// Appends a byte buffer or file range to the record data. An empty one is dropped.
     pub fn push(&mut self, part: RecordsPart) {
         if part.length() > 0 {
             self.parts.push(part);

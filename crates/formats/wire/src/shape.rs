@@ -11,7 +11,8 @@ use serde_json::{Map, Number, Value};
 
 use crate::{DecodeError, Decoder, VersionRange};
 
-/// The runtime schema of a record type: its fields, versions and type ID.
+/// The schema of a Kafka message type that is stored as a record in a topic, available at run time:
+/// its fields, versions and type ID.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     /// The record's name in Kafka.
@@ -113,7 +114,8 @@ impl FieldShape {
         self
     }
 
-    /// Overrides the message's flexible versions for this field.
+    /// Sets the versions in which this field uses the compact (flexible) encoding, overriding the
+    /// flexible versions of its message.
     #[must_use]
     pub const fn flexible(mut self, versions: VersionRange) -> Self {
         self.flexible = Some(versions);
@@ -145,7 +147,8 @@ impl FieldShape {
 }
 
 impl Shape {
-    /// Reads the record at `version` and gives its JSON.
+    /// Decodes a record of this schema, in the given `version`, from `input` and returns it as
+    /// JSON.
     pub fn read_json(&self, input: &mut Decoder, version: i16) -> Result<Value, DecodeError> {
         if !self.versions.contains(version) {
             return Err(DecodeError::UnsupportedVersion { message: self.name, version });

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 
-/// Unknown tagged fields, sorted by tag without duplicates.
+/// The tagged fields of a Kafka protocol struct that its schema does not define, sorted by tag
+/// without duplicates.
 ///
-/// Every message struct has one and it is almost always empty, so it takes only one word.
+/// Every message struct holds this type and it is almost always empty, so it takes only one machine
+/// word.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct TaggedFields(Option<Box<Fields>>);
 
-/// At least one field, in strictly ascending order of tags.
+/// A non-empty list of tagged fields, as tag and value, in strictly ascending order of tags.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 struct Fields(Vec<(u32, Bytes)>);
 
@@ -27,7 +29,7 @@ impl TaggedFields {
         self.0.as_ref().map_or(&[], |fields| &fields.0)
     }
 
-    /// Adds a field; the last value of a tag wins.
+    /// Adds a tagged field, replacing any earlier value of the same tag.
     pub fn insert(&mut self, tag: u32, value: Bytes) {
         let fields = &mut self.0.get_or_insert_default().0;
         // Tags arrive in order from every known client: then this is a push.

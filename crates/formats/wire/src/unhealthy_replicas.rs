@@ -9,7 +9,8 @@ use bytes::Bytes;
 const TAG: u32 = 10_000;
 
 impl DescribeLogDirsResult {
-    /// Sets the unhealthy replicas, as pairs of partition and reason.
+    /// Adds to a DescribeLogDirs result the log directory's replicas that the broker cannot fully
+    /// serve, as pairs of partition and reason.
     pub fn set_troubled(&mut self, troubled: &[(String, String)]) {
         if troubled.is_empty() {
             return;
@@ -21,7 +22,8 @@ impl DescribeLogDirsResult {
         self.unknown_tagged_fields.insert(TAG, Bytes::from(text));
     }
 
-    /// The unhealthy replicas, as pairs of partition and reason. Only Keld brokers send them.
+    /// Returns the log directory's replicas that the broker cannot fully serve, as pairs of
+    /// partition and reason. Only Keld brokers send them.
     pub fn troubled(&self) -> Vec<(String, String)> {
         let text = self.unknown_tagged_fields.get(TAG);
         let text = text.and_then(|text| std::str::from_utf8(text).ok()).unwrap_or_default();

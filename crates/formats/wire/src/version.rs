@@ -15,7 +15,7 @@ impl VersionRange {
     /// The empty range, which contains no version.
     pub const NONE: Self = Self { min: 0, max: -1 };
 
-    /// From `min` to `max`.
+    /// Creates the range of versions from `min` to `max`, inclusive.
     pub const fn new(min: i16, max: i16) -> Self {
         Self { min, max }
     }

@@ -34,7 +34,8 @@ use std::time::Duration;
 const PRODUCE: i16 = 0;
 /// API key of Fetch, the only request type that can migrate a connection to another worker.
 const FETCH: i16 = 1;
-/// Maximum requests handled before yielding to the worker's other connections.
+/// The maximum number of requests that a connection handles before it yields to the other
+/// connections on its worker thread.
 const TURN_REQUESTS: usize = 64;
 /// The approximate size limit, in bytes, of the consecutive Produce requests that are passed to the
 /// handler together. The requests keep the connection's read buffer allocated.
@@ -43,10 +44,11 @@ const GROUP_BYTES: usize = 1024 * 1024;
 const BUFFER_RELEASE_DELAY: Duration = Duration::from_secs(5);
 /// Responses are flushed once this many bytes are queued, or when no more requests are ready.
 const SEND_BYTES: usize = 64 * 1024;
-/// Each time this many bytes of a partly received request arrive, the deadline for receiving the
-/// rest extends by [`Limits::receive`].
+/// The number of bytes that a client must send to extend the deadline of a partly received request.
+/// Each such amount extends the deadline by [`Limits::receive`].
 const RECEIVE_BYTES_MIN: usize = 64 * 1024;
-/// Bytes per second below which a client is disconnected when request memory is short.
+/// The transfer rate in bytes per second below which a client may be disconnected to free its
+/// memory when the request memory pool runs short.
 const SLOW_BYTES_PER_SECOND: usize = 64 * 1024;
 
 pub(crate) struct Connection {
@@ -76,13 +78,15 @@ pub(crate) struct Connection {
     progress: TransferProgress,
     /// The read buffer was released because the connection went idle.
     is_buffer_released: bool,
-    /// Entry in the list of idle connections. Set while idle with no request in flight.
+    /// The connection's entry in the server's list of idle connections. It is set while the
+    /// connection is idle with no request in flight.
     quiet: Option<IdleEntry>,
     idle_connections: Arc<IdleConnections>,
     state: State,
     counts: TurnCounters,
-    /// A scratch buffer for Produce requests that are passed to the handler together; `answers` is
-    /// the buffer for their responses. Both are empty between polls of the connection.
+    /// A scratch buffer that collects consecutive Produce requests so that they can be passed to
+    /// the request handler in one call. The field `answers` collects their responses. Both buffers
+    /// are empty between polls of the connection.
     group: Vec<Bytes>,
     answers: Vec<Answer>,
     affinity: WorkerAffinity,
@@ -91,8 +95,8 @@ pub(crate) struct Connection {
 /// Tracks the client's transfer rate, to detect slow clients.
 #[derive(Debug)]
 struct TransferProgress {
-    /// The start of the period over which the client's transfer rate is measured: when a request
-    /// last completed, a response was queued, or a new transfer began.
+    /// The start of the period over which the client's transfer rate is measured. The period
+    /// restarts when a request completes, a response is queued, or a new transfer begins.
     since: Monotonic,
     /// The bytes received and sent in the current period of measuring the client's transfer rate.
     bytes: usize,
@@ -143,8 +147,8 @@ enum RequestKind {
 
 struct InFlight {
     kind: RequestKind,
-    /// The total size in bytes of the Produce requests that were dispatched together. Recorded only
-    /// on the last of those requests.
+    /// The total size in bytes of a group of Produce requests that were passed to the request
+    /// handler in one call. Only the group's last request carries this total.
     bytes: usize,
     outcome: ResponseState,
 }
@@ -205,7 +209,8 @@ impl Connection {
         }
     }
 
-    /// Serves requests until the connection closes (`None`) or must migrate to the returned worker.
+    /// Serves the connection's requests. Returns `None` when the connection closes, or the index of
+    /// the worker thread to which the connection must migrate.
     pub(crate) async fn run(&mut self) -> Option<usize> {
         let ended = std::future::poll_fn(|context| self.poll(context)).await;
         let (peer, listener) = (self.session.peer, &self.session.listener);
@@ -279,8 +284,8 @@ impl Connection {
         if polled.is_pending() { self.poll_idle(context) } else { polled }
     }
 
-    /// Reads, dispatches and writes until blocked, or until it is time to yield to other
-    /// connections.
+    /// Reads requests, passes them to the handler and writes responses. Stops when the connection
+    /// is blocked or must yield to other connections.
     fn turn(&mut self, context: &mut Context<'_>) -> Poll<EndReason> {
         let (mut handled, mut is_blocked) = (0, false);
         loop {
@@ -370,7 +375,8 @@ impl Connection {
         }
     }
 
-    /// Detaches the socket and the timer from this worker before a migration.
+    /// Detaches the connection's socket and timer from the current worker thread before the
+    /// connection migrates to another one.
     #[cold]
     fn leave_worker(&mut self) -> EndReason {
         self.idle_timer =
@@ -427,8 +433,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends `outcome`, then mutes the connection for `pause`. The pause is queued as an in-flight
-    /// non-Produce request, which blocks further requests.
+    /// Sends the response in `outcome`, then stops reading the connection's requests for the
+    /// duration `pause`. To do so it queues a timer as an in-flight non-Produce request, which
+    /// blocks all later requests.
     #[cold]
     fn pause(&mut self, outcome: Outcome, pause: Duration) {
         let over = self.clock.sleep_until(self.clock.monotonic() + pause);
@@ -445,7 +452,8 @@ impl Connection {
         }
     }
 
-    /// Dispatches the next request, or up to `count` consecutive buffered Produce requests.
+    /// Passes the connection's next request to the request handler. Up to `count` consecutive
+    /// Produce requests that are already buffered are passed together.
     fn take_requests(&mut self, count: usize) -> Result<Dispatch, EndReason> {
         let key = self.receive.next_api_key();
         if !self.in_flight.is_empty() {
@@ -553,8 +561,8 @@ impl Connection {
 }
 
 impl Connection {
-    /// Deadline for the partly received request. Far in the future if the server is not waiting on
-    /// the client.
+    /// Returns the time by which the client must finish sending its partly received request. If the
+    /// server is not waiting for the client, the deadline is a full idle timeout from `now`.
     fn receive_deadline(&self, now: Monotonic) -> Monotonic {
         let is_ours = !self.in_flight.is_empty() || self.account.is_waiting();
         let is_due = self.receive.filled() > 0 && self.output.bytes() == 0 && !is_ours;
@@ -565,9 +573,10 @@ impl Connection {
         self.progress.since.saturating_add(self.limits.receive.saturating_mul(parts + 1))
     }
 
-    /// Handles the memory pool's request that this connection release memory. Returns `true` if the
-    /// client is too slow and must be disconnected. Otherwise the connection keeps only the memory
-    /// that it uses now and becomes the last eviction candidate.
+    /// Reacts when the request memory pool asks this connection to release memory. Returns `true`
+    /// if the client is too slow and must be disconnected. If the client is not too slow, shrinks
+    /// the connection's reservation to its current usage, moves the connection to the end of the
+    /// eviction order, and returns `false`.
     #[cold]
     fn must_close_for_memory(&mut self) -> bool {
         let elapsed = self.clock.monotonic().saturating_sub(self.progress.since);
@@ -589,7 +598,8 @@ impl Connection {
         false
     }
 
-    /// Called when a blocked send completes. Notifies the handler if it took at least [`LATE`].
+    /// Reports a blocked socket write that has just completed to the request handler, if the write
+    /// took at least [`LATE`].
     #[cold]
     fn note_sent(&self, since: Monotonic) {
         let took = self.clock.monotonic().saturating_sub(since);
@@ -598,7 +608,8 @@ impl Connection {
         }
     }
 
-    /// Charges unsent in-memory responses to the memory account.
+    /// Charges the connection's unsent in-memory responses to its reservation in the request memory
+    /// pool.
     #[cold]
     fn count_output(&mut self) {
         self.account.free(self.charged_output_bytes);
@@ -619,8 +630,8 @@ enum Dispatch {
     Handled(usize),
     MustWait,
     NeedsBytes,
-    /// No request was dispatched, because queued responses must be flushed first or the connection
-    /// may not take more requests in this poll.
+    /// No request was passed to the request handler. Either queued responses must be sent first, or
+    /// the connection may not take more requests in this poll.
     Nothing,
 }
 

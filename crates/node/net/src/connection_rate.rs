@@ -4,8 +4,8 @@ use keld_env::Monotonic;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// The burst size of the connection rate limit: as many connections as the rate allows in this time
-/// are accepted at once. Further connections wait.
+/// The burst size of the connection creation rate limit, expressed as a time. The server accepts
+/// this time's worth of new connections at once, and further connections wait.
 const BURST: Duration = Duration::from_secs(1);
 
 /// A token bucket for new connections.
@@ -16,7 +16,8 @@ pub(crate) struct ConnectionRateLimiter {
 }
 
 impl ConnectionRateLimiter {
-    /// Takes a token at a rate of `per_second`, or returns how long to wait for one.
+    /// Takes a token for one new connection from a bucket that refills at `per_second` tokens per
+    /// second. If the bucket is empty, the error holds the time to wait for a token.
     pub(crate) fn take(&self, per_second: u32, now: Monotonic) -> Result<(), Duration> {
         if per_second == 0 {
             return Err(BURST);

@@ -6,8 +6,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The process's open file limit is divided by this to get the number of file descriptors that
-/// connections may not use.
+/// One in this many of the process's file descriptors is reserved for uses other than connections.
 const RESERVE_PART: usize = 8;
 /// The maximum number of file descriptors that are reserved for uses other than connections.
 const RESERVE_MAX: usize = 4096;
@@ -24,9 +23,10 @@ pub(crate) struct DescriptorReserve {
 pub(crate) enum Availability {
     /// The connection can be accepted.
     Enough,
-    /// The connection can be accepted if an idle one is closed.
+    /// File descriptors are short, so the new connection can be accepted only if an idle connection
+    /// is closed.
     AfterEviction,
-    /// The connection must be rejected.
+    /// File descriptors are exhausted, so the new connection must be rejected.
     Exhausted,
 }
 

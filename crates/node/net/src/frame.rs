@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub enum Part {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A file range. Large ranges are sent with zero-copy I/O.
+    /// A part of a response that is a range of a file. Large ranges are sent with zero-copy I/O.
     File {
         /// The file that holds this part of the response, kept open until the response is sent.
         file: Arc<dyn File>,

@@ -15,21 +15,21 @@ pub const LATE: Duration = Duration::from_millis(100);
 pub enum Outcome {
     /// Send this response.
     Reply(Frame),
-    /// Send no response (Produce with `acks=0`).
+    /// Send no response, as for a Produce request with `acks=0`.
     Nothing,
     /// Close the connection after sending the earlier responses.
     Close,
-    /// Apply the inner outcome, then stop reading the connection's requests for the duration, to
-    /// throttle the client.
+    /// Throttle the client: first act on the boxed outcome, for example by sending its response,
+    /// then stop reading the connection's requests for the given duration.
     Paused(Box<Outcome>, Duration),
 }
 
 /// A handler's result, either immediate or deferred.
 pub enum Answer {
-    /// The request is complete.
+    /// The request handler finished the request immediately, with this outcome.
     Now(Outcome),
-    /// The request is delayed. The connection polls the future on its own worker, and drops it if
-    /// the client disconnects.
+    /// The request handler finishes the request later, through this future. The connection polls
+    /// the future on its own worker thread, and drops it if the client disconnects.
     Later(BoxFuture<Outcome>),
 }
 
@@ -51,8 +51,9 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// read buffer, so copy any data that is kept for long.
     fn handle(&self, session: &mut Session, frame: Bytes) -> Answer;
 
-    /// Returns how long to hold a new connection from `_peer` before closing it without serving a
-    /// request. Zero accepts the connection.
+    /// Decides whether to throttle a new connection from `_peer`. Zero accepts the connection. Any
+    /// other duration makes the server hold the connection for that long and then close it without
+    /// serving a request.
     fn pause_of(&self, _peer: IpAddr) -> Duration {
         Duration::ZERO
     }

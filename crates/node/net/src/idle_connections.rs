@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The time the connection became idle, and its ID.
+/// The sort key of an idle connection: the time when it became idle, and its connection ID.
 type Key = (Monotonic, u64);
 
 /// The idle connections that the server may close to free resources, longest idle first.
@@ -50,9 +50,9 @@ impl IdleConnections {
         self.held().remove(&quiet.key);
     }
 
-    /// If the list of evictable connections has `max` entries, evicts the oldest and returns its
-    /// connection ID. Returns `Ok(None)` if the list has room. Fails if the oldest entry was added
-    /// at or after `until`.
+    /// Makes room in a list of evictable connections that may hold `max` entries. If the list is
+    /// full, evicts the oldest connection and returns its ID. Returns `Ok(None)` if the list is not
+    /// full. Fails if the list is full and even its oldest entry was added at or after `until`.
     pub(crate) fn make_room(&self, max: usize, until: Monotonic) -> Result<Option<u64>, ()> {
         let mut held = self.held();
         if held.len() < max {

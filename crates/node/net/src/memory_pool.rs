@@ -27,16 +27,18 @@ const SMALL_BYTES: usize = 8 * 1024;
 /// A connection's memory reservation grows in steps of this many bytes, so that the shared pool is
 /// locked less often.
 const STEP_BYTES: usize = 64 * 1024;
-/// The size of the request memory pool is divided by this to get the memory that one connection's
-/// in-flight requests may use.
+/// One connection's in-flight requests may use at most the size of the request memory pool divided
+/// by this number.
 const SHARE_PART: usize = 4;
-/// Minimum time a connection holds memory or a handshake slot before it can be evicted.
+/// The minimum time for which a connection may hold request memory, or stay in its TLS or SASL
+/// handshake, before the server may close it to make room for others.
 pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);
 /// The interval at which the first connection in the queue for request memory retries its
 /// reservation.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The first connection in the queue for request memory loses its position if it does not retry
-/// within this time, because it is then blocked on something else.
+/// The time within which the first connection in the queue for request memory must retry its
+/// reservation. A connection that misses this timeout is blocked on something else, and loses its
+/// place in the queue.
 const FIRST_WAITER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The request memory pool, limited by `queued.max.request.bytes`.
@@ -54,8 +56,8 @@ struct PoolState {
     /// The bytes reserved by all connections, excluding the `FREE_BYTES` that each connection may
     /// use without a reservation.
     held: usize,
-    /// The connections that use more than their free allowance (`FREE_BYTES`), keyed by reservation
-    /// time and connection ID.
+    /// The connections that hold a reservation in the request memory pool because they use more
+    /// than `FREE_BYTES`. The key is the reservation time and the connection ID.
     holders: BTreeMap<(Monotonic, u64), Holder>,
     /// Connections waiting for memory in FIFO order, with the time of their last attempt.
     waiting: VecDeque<(u64, Monotonic)>,
@@ -90,11 +92,12 @@ enum Reservation {
     Granted,
     /// The memory cannot be reserved yet. Other connections may release some.
     NotYet,
-    /// Other connections are ahead in the wait queue.
+    /// The memory was not reserved, because other connections are ahead in the queue for request
+    /// memory.
     Queued,
 }
 
-/// Timer that wakes the connection to retry a reservation.
+/// The timer that wakes a connection to retry reserving memory in the request memory pool.
 #[derive(Default)]
 struct RetryTimer(Option<BoxFuture<()>>);
 
@@ -118,9 +121,10 @@ impl MemoryPool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Grows the reservation `account` to `allowed` bytes if the pool has room and no connection is
-    /// queued ahead. Otherwise queues the connection if `waits` is set. A connection that is the
-    /// only one with a reservation may exceed the pool size, or it would wait forever.
+    /// Tries to grow a connection's memory reservation `account` to `allowed` bytes. This succeeds
+    /// if the pool has room and no other connection is queued ahead. On failure, the connection
+    /// joins the wait queue if `waits` is set. If no other connection has a reservation, this one
+    /// may exceed the pool size, or it would wait forever.
     fn try_reserve(&self, account: &mut Account, allowed: usize, waits: bool) -> Reservation {
         let now = self.clock.monotonic();
         let mut state = self.state();
@@ -192,7 +196,8 @@ impl MemoryPool {
 }
 
 impl PoolState {
-    /// Whether no other connection is queued ahead of `connection`. Drops stale waiters.
+    /// Whether `connection` is first in the queue for request memory. Connections ahead of it that
+    /// have stopped retrying are removed from the queue.
     fn is_first(&mut self, connection: u64, now: Monotonic) -> bool {
         while let Some((first, last_attempt)) = self.waiting.front() {
             if *first == connection {
@@ -213,8 +218,9 @@ impl PoolState {
         self.waiting.retain(|(waiting, _)| *waiting != connection);
     }
 
-    /// Asks the connections that have held memory longest, other than `by`, to release it, until
-    /// their reservations add up to `bytes`. Returns the IDs of the connections to wake.
+    /// Asks other connections to release `bytes` bytes of request memory for the connection `by`.
+    /// The connections that have held memory longest are asked first, until their reservations
+    /// cover that amount. Returns the IDs of the connections to wake.
     fn request_release(&self, by: u64, bytes: usize, now: Monotonic) -> Vec<u64> {
         let mut missing = bytes;
         let mut asked = Vec::new();
@@ -308,7 +314,8 @@ impl Account {
         self.is_waiting
     }
 
-    /// Whether the pool is over its limit.
+    /// Whether the connections together have reserved more than the size of the request memory
+    /// pool.
     pub(crate) fn is_overdrawn(&self) -> bool {
         self.memory.stats.request_memory_bytes.load(Ordering::Relaxed) > self.memory.bytes_max
     }
@@ -319,7 +326,8 @@ impl Account {
         self.should_release.load(Ordering::Relaxed)
     }
 
-    /// Whether the connection's in-flight requests exceed its share of the pool.
+    /// Whether the connection's in-flight requests use more than the fraction of the request memory
+    /// pool that one connection is allowed.
     #[inline]
     pub(crate) fn is_full(&self) -> bool {
         self.busy > self.memory.bytes_max / SHARE_PART
@@ -331,13 +339,14 @@ impl Account {
         self.busy += bytes;
     }
 
-    /// Records that bytes outside the read buffer were freed.
+    /// Records that the connection has freed `bytes` bytes of memory outside its read buffer.
     #[inline]
     pub(crate) fn free(&mut self, bytes: usize) {
         self.busy = self.busy.saturating_sub(bytes);
     }
 
-    /// Charges the pool for usage beyond the reservation, because that memory is already allocated.
+    /// Grows the connection's memory reservation to cover its current usage, even if the request
+    /// memory pool is full, because that memory is already allocated.
     pub(crate) fn force_reserve(&mut self) {
         if self.busy > self.allowed {
             let memory = Arc::clone(&self.memory);

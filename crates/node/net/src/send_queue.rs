@@ -46,8 +46,8 @@ pub(crate) struct SendQueue {
     /// Loads file data that is not in the page cache without blocking the worker thread. If `None`,
     /// disk reads block the worker thread.
     cold: Option<Arc<ColdReads>>,
-    /// The file positions, within the first unsent file range of the queued responses, that are
-    /// known to be in the page cache.
+    /// The byte positions in a file that are known to be in the page cache. They refer to the first
+    /// file range that is waiting in the send queue.
     warm: Range<u64>,
     warming: Option<BoxFuture<io::Result<()>>>,
 }
@@ -55,10 +55,10 @@ pub(crate) struct SendQueue {
 /// The location of the bytes for one slice of the next `writev` call.
 #[derive(Clone, Copy)]
 enum Piece {
-    /// The slice is a response part that is already in memory.
+    /// The data for this `writev` slice is a response part that is already in memory.
     Held,
-    /// The slice is a small file range that was copied into the `COPIES` scratch buffer. Holds its
-    /// length in bytes.
+    /// The data for this `writev` slice is a small file range that was copied into the `COPIES`
+    /// scratch buffer. Holds its length in bytes.
     Copied(usize),
 }
 
@@ -164,7 +164,8 @@ impl SendQueue {
         None
     }
 
-    /// Starts loading a range into the page cache, followed by read-ahead for sequential consumers.
+    /// Starts loading a file range into the page cache. Afterwards it prefetches the bytes that
+    /// follow, which a consumer is likely to fetch next.
     fn warm_up(&mut self, file: &Arc<dyn File>, position: u64, length: usize) {
         let Some(cold) = self.cold.clone() else { return };
         let (read, next) = (Arc::clone(file), Arc::clone(file));
@@ -177,8 +178,8 @@ impl SendQueue {
         }));
     }
 
-    /// Sends the leading in-memory parts and small file ranges in one `writev`. Returns `None` if
-    /// the first part must be read from disk.
+    /// Sends the in-memory response parts and small file ranges at the front of the send queue in
+    /// one `writev` call. Returns `None` if the first part must be read from disk.
     fn poll_gathered(
         &mut self,
         stream: &mut dyn Stream,

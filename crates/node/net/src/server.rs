@@ -96,7 +96,8 @@ impl std::fmt::Debug for Shared {
     }
 }
 
-/// Per-listener connection count, rate limiter and handshake hook.
+/// The state of one listener: its connection count, its connection rate limiter, and the handshake
+/// that its new connections must pass.
 #[derive(Debug, Default)]
 struct ListenerState {
     open_connections: AtomicUsize,
@@ -167,8 +168,9 @@ impl Server {
         Ok(Self { bound, idle: Mutex::new(listeners), shared })
     }
 
-    /// Starts accepting on the listeners that `is_wanted` selects by name, unless already started.
-    /// Earlier connections wait in the listen backlog.
+    /// Starts accepting connections on each listener whose name `is_wanted` selects, unless it has
+    /// already started. Clients that connected before this call have been waiting in the listen
+    /// backlog.
     pub fn start(&self, is_wanted: impl Fn(&str) -> bool) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let (wanted, left) = std::mem::take(&mut *idle)
@@ -187,8 +189,8 @@ impl Server {
         &self.bound
     }
 
-    /// Replaces the limits. Connection counts apply immediately, per-connection limits only to new
-    /// connections.
+    /// Replaces the server's connection limits. Limits on the number of connections apply
+    /// immediately. Limits within a connection apply only to new connections.
     pub fn set_limits(&self, limits: Limits) {
         let mut held = self.shared.limits.write().unwrap_or_else(PoisonError::into_inner);
         *held = Arc::new(limits);
@@ -401,8 +403,8 @@ impl Shared {
         self.env.spawn.spawn_on(worker, "connection", Box::pin(task));
     }
 
-    /// Closes a throttled connection after `pause`. Closed at once, the client would reconnect at
-    /// once.
+    /// Closes a throttled connection after waiting for `pause`. Without the wait, the client would
+    /// reconnect immediately.
     fn reject_after(&self, stream: Box<dyn Stream>, pause: Duration) {
         self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
         let clock = &self.env.clock;
@@ -473,9 +475,10 @@ impl Shared {
         Some(ConnectionParts { stream, session, handler, receive, account, ..parts })
     }
 
-    /// Whether a new connection can be served without using up the reserved file descriptors.
-    /// During a shortage the new connection replaces the longest idle one. Two idle connections are
-    /// closed, because the freed low descriptor number lets the next connection pass this check.
+    /// Returns whether a new connection can be served without using up the reserved file
+    /// descriptors. During a shortage, closes the two longest idle connections. The first makes
+    /// room for the new connection. The second frees a low descriptor number, so that the next
+    /// connection passes this check.
     fn has_descriptor_for(&self, stream: &dyn Stream) -> bool {
         match self.descriptors.room(stream.descriptor_number()) {
             Availability::Enough => true,
@@ -521,7 +524,8 @@ impl Shared {
 }
 
 impl ConnectionPermit {
-    /// Serves the connection, respawning the task on another worker when it migrates.
+    /// Serves the connection. When the connection migrates to another worker thread, a new task is
+    /// spawned there to continue.
     fn serve(self, mut connection: Box<Connection>) -> BoxFuture<()> {
         Box::pin(async move {
             let Some(worker) = connection.run().await else {

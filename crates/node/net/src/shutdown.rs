@@ -11,11 +11,12 @@ use std::task::Waker;
 /// Shutdown phase of the server. Only advances: `Serving -> Stopping -> Aborting`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
-    /// Requests are read and handled.
+    /// The server is running normally: it reads and handles requests.
     Serving,
-    /// No more requests are read. In-flight requests complete.
+    /// The server is shutting down: it reads no more requests, but lets in-flight requests
+    /// complete.
     Stopping,
-    /// Connections close immediately.
+    /// The server is ending its shutdown: all connections close immediately.
     Aborting,
 }
 

@@ -15,7 +15,8 @@ pub struct ServerStats {
     pub refused_handshakes: AtomicU64,
     /// Connections currently in their handshake.
     pub handshakes: AtomicUsize,
-    /// Bytes of the request memory pool in use, excluding each connection's free allowance.
+    /// The bytes in use in the request memory pool. The small amount that each connection may use
+    /// without a reservation is not counted.
     pub request_memory_bytes: AtomicUsize,
     /// Size of the request memory pool in bytes.
     pub request_memory_max_bytes: AtomicUsize,

@@ -17,25 +17,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-/// The affinity score at which a connection migrates to another worker thread. A fetch that this
-/// worker wakes raises the score, and any other fetch lowers it. The score reaches this value when
-/// that worker alone wakes over a third of the fetches, and after at least 32 fetches. A migration
-/// costs about as much as one wakeup.
+/// The score at which a consumer's connection migrates to the worker thread that keeps waking its
+/// fetches. Each fetch that this thread wakes raises the score, and any other fetch lowers it.
+/// Reaching the score takes at least 32 fetches, and requires that this thread alone wakes over a
+/// third of them. A migration costs about as much as one wakeup.
 const SCORE_MAX: u32 = 64;
 const HIT_REWARD: u32 = 2;
 const MISS_PENALTY: u32 = 1;
 const OTHER_WORKER_PENALTY: u32 = 8;
 
-/// A fetch that waited this long does not count towards migrating its connection to another worker
-/// thread: the fetch timed out, or is woken too rarely to justify a migration.
+/// The longest wait for which a fetch still counts towards migrating its connection to another
+/// worker thread. A fetch that waited this long or longer has timed out, or is woken too rarely to
+/// justify a migration.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// A fetch response of this many bytes or more does not count towards migrating its connection,
 /// because sending it costs more than a wakeup from another worker thread.
 const ANSWER_BYTES_MAX: usize = 32 << 10;
 
-/// The maximum number of connections that may migrate to one worker thread. The worker serves their
-/// fetches one after another, and the producer whose append woke them waits for all of them.
+/// The maximum number of consumer connections that may migrate to one worker thread. The limit
+/// protects producer latency: the thread serves their fetches one after another, while the producer
+/// whose append woke them waits.
 const GUESTS_MAX: usize = 4;
 
 /// The worker index that is recorded for a fetch that did not wait, or that was woken by a thread
@@ -91,7 +93,8 @@ impl GuestCounts {
         Arc::new(Self { spawn, guests })
     }
 
-    /// Creates the affinity of a new connection. `worker` wraps around as in [`Spawn::spawn_on`].
+    /// Creates the worker thread affinity of a new connection that starts on the worker with index
+    /// `worker`. The index is taken modulo the number of workers, as in [`Spawn::spawn_on`].
     pub(crate) fn at_home(self: &Arc<Self>, worker: usize) -> WorkerAffinity {
         let home = worker % self.guests.len();
         WorkerAffinity {
@@ -117,7 +120,8 @@ impl WorkerAffinity {
         self.worker
     }
 
-    /// Returns the waker to poll a fetch with. It wakes `task` and records the waking worker.
+    /// Returns the waker with which to poll a waiting Fetch request. That waker wakes `task` and
+    /// records which worker thread invoked it.
     pub(crate) fn waker(&mut self, task: &Waker) -> &Waker {
         self.watch.take_if(|(watch, _)| !watch.task.will_wake(task));
         let (_, waker) = self.watch.get_or_insert_with(|| {
@@ -183,14 +187,16 @@ mod tests {
         GuestCounts::new(OsRuntime::start(3, 1).unwrap().spawn())
     }
 
-    /// The waking worker, the response size and the wait time of a fetch.
+    /// A simulated Fetch request: the index of the worker thread that woke it, its response size in
+    /// bytes, and its wait time.
     type Fetch = (usize, usize, Duration);
 
     const fn woken_by(worker: usize) -> Fetch {
         (worker, 100, Duration::ZERO)
     }
 
-    /// Replays `fetches` `times` times and returns the connection's worker.
+    /// Feeds the sequence `fetches` to `affinity`, repeated `times` times. Returns the index of the
+    /// worker thread that then serves the connection.
     fn after(affinity: &mut WorkerAffinity, times: u32, fetches: &[Fetch]) -> usize {
         for (by, bytes, waited) in (0..times).flat_map(|_| fetches) {
             affinity.waker(Waker::noop());

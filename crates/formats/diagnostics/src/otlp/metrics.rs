@@ -10,7 +10,8 @@ const CUMULATIVE: u64 = 2;
 /// The labels of a metric series, as name and value pairs.
 type Labels = Vec<(String, String)>;
 
-/// A metric family that is being parsed.
+/// A metric family (all series with the same metric name) that is being parsed from OpenMetrics
+/// text.
 #[derive(Default)]
 struct Family {
     name: String,
@@ -51,7 +52,8 @@ pub fn metrics(text: &str, resource: &Resource, span: TimeRange) -> Vec<u8> {
 }
 
 impl Family {
-    /// Parses a sample line, such as `keld_requests_total{api="Produce"} 5`.
+    /// Parses an OpenMetrics sample line, such as `keld_requests_total{api="Produce"} 5`, and adds
+    /// its value to this metric family.
     fn add(&mut self, line: &str) -> Option<()> {
         let (series, value) = line.rsplit_once(' ')?;
         let (name, labels) = match series.split_once('{') {
@@ -88,7 +90,8 @@ impl Family {
         Some(())
     }
 
-    /// Encodes the family as a `Metric`. Returns `None` if it has no series.
+    /// Encodes the metric family as an OTLP `Metric` message. Returns `None` if the family has no
+    /// series.
     fn encode(self, span: TimeRange) -> Option<Writer> {
         if self.points.is_empty() {
             return None;

@@ -19,15 +19,16 @@ pub struct SpanId {
     pub span: [u8; 8],
 }
 
-/// A client's span, from a W3C `traceparent` header.
+/// The trace ID and span ID that a client sent in a W3C `traceparent` header.
 pub type TraceParent = SpanId;
 
 /// The OpenTelemetry server span that describes one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Span {
-    /// The request that the span describes.
+    /// The Kafka request that the OpenTelemetry span describes.
     pub request: Request,
-    /// The span's own ID. Its trace ID is used only if there is no parent.
+    /// The OpenTelemetry span's own span ID and trace ID. This trace ID is used only if the span
+    /// has no parent span.
     pub id: SpanId,
     /// The IDs of the client's tracing spans for this request. The first is the parent of the
     /// server span, and the others become span links.

@@ -87,7 +87,8 @@ mod tests {
         encoder.finish().unwrap()
     }
 
-    /// Returns the decompressed input and whether the one-pass path was used.
+    /// Decompresses `input`. Also returns whether it was decompressed in one pass instead of in
+    /// chunks.
     fn read(input: &[u8]) -> (io::Result<Vec<u8>>, bool) {
         let mut reader = GzipReader::new(Bytes::copy_from_slice(input));
         let (mut out, mut filled) = (Vec::new(), 0);

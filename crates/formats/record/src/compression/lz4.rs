@@ -14,8 +14,8 @@ use twox_hash::XxHash32;
 
 const MAGIC: u32 = 0x184D_2204;
 const UNCOMPRESSED_BLOCK: u32 = 0x8000_0000;
-/// The header of every written frame: magic, version 1 with independent blocks, 64 KiB block size,
-/// and the checksum of those two bytes.
+/// The header of every LZ4 frame that Keld writes. It holds the magic number, a flags byte (version
+/// 1, independent blocks), a block size byte (64 KiB), and the checksum of those two bytes.
 const HEAD: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 const END_MARK: [u8; 4] = [0; 4];
 const BLOCK_BYTES: usize = 64 << 10;
@@ -40,7 +40,8 @@ impl Compressor {
         Box::new(Self { table: CompressTable::large(), block })
     }
 
-    /// Appends a block, compressed unless that would make it longer.
+    /// Appends `input` to `out` as one LZ4 block. The block is stored uncompressed if compression
+    /// would make it longer.
     fn append(&mut self, input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         let length = compress_into_with_table(input, &mut self.block, &mut self.table)
             .map_err(io::Error::other)?;
@@ -65,7 +66,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     result
 }
 
-/// A streaming decompressor for the blocks of one frame.
+/// A streaming decompressor for the blocks of one LZ4 frame.
 pub(super) struct Lz4Reader {
     input: Bytes,
     frame: Descriptor,
@@ -122,8 +123,8 @@ impl Descriptor {
         })
     }
 
-    /// Takes the next block off `input`: its bytes, and whether they are compressed; `None` at the
-    /// end mark.
+    /// Removes the next LZ4 block from the front of `input`, and returns its bytes and whether they
+    /// are compressed. Returns `None` at the frame's end mark.
     fn take_block<'a>(&self, input: &mut &'a [u8]) -> io::Result<Option<(&'a [u8], bool)>> {
         let word = take_word(input)?;
         let length = usize::try_from(word & !UNCOMPRESSED_BLOCK).map_err(io::Error::other)?;
@@ -144,7 +145,8 @@ impl Descriptor {
         Ok(Some((data, word & UNCOMPRESSED_BLOCK == 0)))
     }
 
-    /// Decompresses a block into `out[at..]`, growing `out` as needed. Returns the output length.
+    /// Decompresses an LZ4 block into `out[at..]`, growing `out` as needed. Returns the output
+    /// length.
     fn put(
         &self,
         data: &[u8],
@@ -169,7 +171,7 @@ impl Descriptor {
     }
 }
 
-/// Returns a copy of the frame with a corrected header checksum.
+/// Returns a copy of the LZ4 frame with a corrected header checksum.
 pub(super) fn with_fixed_header_checksum(frame: &[u8]) -> Vec<u8> {
     let mut frame = frame.to_vec();
     let has_size = frame.get(4).is_some_and(|flags| flags & 0x08 != 0);
@@ -211,7 +213,7 @@ pub(super) fn decompress_over(
     Ok(filled)
 }
 
-/// Decompresses selected blocks at their positions in the full output. See
+/// Decompresses selected blocks of an LZ4 frame, each at its position in the full output. See
 /// `Compression::decompress_pieces_over`.
 pub(super) fn decompress_pieces_over(
     mut input: &[u8],
@@ -235,15 +237,15 @@ pub(super) fn decompress_pieces_over(
 }
 
 impl Lz4Reader {
-    /// Reads the frame's header.
+    /// Creates a decompressor for the LZ4 frame in `input`, and parses the frame's header.
     pub(super) fn new(mut input: Bytes) -> io::Result<Self> {
         let frame = Descriptor::parse(&input)?;
         input.advance(frame.length);
         Ok(Self { input, frame, ended: false })
     }
 
-    /// Decompresses the next non-empty block into `out[at..]`, growing `out` as needed. Returns 0
-    /// after the end mark.
+    /// Decompresses the next non-empty LZ4 block into `out[at..]`, growing `out` as needed. Returns
+    /// the output length, or 0 after the frame's end mark.
     pub(super) fn fill(&mut self, out: &mut Vec<u8>, at: usize) -> io::Result<usize> {
         while !self.ended {
             let mut rest = &self.input[..];

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// Wrapped in an `io::Error` when a codec's output exceeds the limit.
+/// The error for decompressed output that exceeds its size limit. It is returned inside an
+/// `io::Error`.
 #[derive(Debug)]
 pub(crate) struct OutputBound {
     pub(crate) bytes_max: u64,

@@ -72,7 +72,8 @@ impl SnappyReader {
         Ok(0)
     }
 
-    /// Returns the next block, or `None` after skipping a frame header.
+    /// Returns the next compressed Snappy block. Returns `None` if the input had a Xerial
+    /// (snappy-java) frame header at this position, which is skipped.
     fn next_block(&mut self) -> io::Result<Option<Bytes>> {
         if !self.framed {
             return Ok(Some(std::mem::take(&mut self.input)));

@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::io;
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
-/// Chunk size for frames that are streamed.
+/// The chunk size in bytes for zstd frames that are not decompressed in one pass.
 const CHUNK_BYTES: usize = 128 << 10;
 /// The largest decompressed size of a zstd frame that is decompressed in one pass instead of in
 /// chunks.
@@ -28,7 +28,7 @@ pub(super) struct ZstdReader {
     /// The zstd decompression context. It is `None` only while the reader is being dropped.
     decoder: Option<DCtx<'static>>,
     input: Bytes,
-    /// Whether a frame is partly decoded.
+    /// Whether the decoder is in the middle of a zstd frame.
     is_open: bool,
 }
 
@@ -65,7 +65,8 @@ impl ZstdReader {
     }
 }
 
-/// The output space to reserve for the next chunk.
+/// Returns how many bytes of output to reserve for the next chunk of zstd decompression: the whole
+/// frame's size if a small frame of known size starts here, or else `CHUNK_BYTES`.
 fn piece(is_open: bool, input: &[u8]) -> usize {
     if is_open {
         return CHUNK_BYTES;

@@ -4,7 +4,8 @@ use super::{AvroSchema, Enum, Field, Kind, Record, TypeId};
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::BTreeMap;
 
-/// The maximum comparison depth. Deeper schemas are reported as too complex.
+/// The maximum recursion depth when two Avro schemas are compared for compatibility. Deeper schemas
+/// are reported as too complex.
 const DEPTH_MAX: usize = 500;
 
 /// Lists why `reader` cannot read data written with `writer`. Empty if it can.
@@ -132,7 +133,9 @@ impl Comparison<'_> {
     }
 }
 
-/// Checks that the simple names match, or that a reader alias matches the writer's full name.
+/// Returns an incompatibility if the reader's and the writer's Avro types have different names.
+/// Namespaces are ignored. A reader's alias that equals the writer's full name also counts as a
+/// match.
 fn names(reader: &Kind, writer: &Kind, path: &str) -> Vec<Incompatibility> {
     match (reader.named(), writer.named()) {
         (Some(new), Some(old))

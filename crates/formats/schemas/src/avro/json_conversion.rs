@@ -10,8 +10,8 @@ use super::{AvroSchema, Field, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::{DEPTH_MAX, Json, Object, to_float};
 
-/// How many array and map items an Avro value may have beyond one per input byte. Items such as
-/// `null` take zero bytes, so the input size alone does not bound them.
+/// A decoded Avro value may have one array or map item per input byte, plus this number of items.
+/// Items such as `null` take zero bytes, so the input size alone does not bound them.
 const EMPTY_ITEMS_MAX: usize = 10_000;
 
 impl AvroSchema {

@@ -5,7 +5,8 @@ use super::{AvroSchema, Kind, Name, Named, Order, TypeId};
 use crate::json::{Json, Object};
 use std::collections::BTreeSet;
 
-/// The attributes of logical types, which come before other properties.
+/// The attributes of Avro logical types. A normalized schema lists them before all other
+/// properties.
 const LOGICAL: [&str; 3] = ["logicalType", "precision", "scale"];
 
 /// Returns a copy with its properties and aliases sorted.
@@ -35,8 +36,8 @@ pub(super) fn sorted(schema: &AvroSchema) -> AvroSchema {
     schema
 }
 
-/// Returns the schema text in the normal form of earlier Keld releases, which stored schema IDs
-/// depend on.
+/// Returns the Avro schema's text in the normalized form of earlier Keld releases. Schema IDs that
+/// those releases stored depend on this form.
 pub(super) fn legacy(schema: &AvroSchema) -> String {
     let mut known = schema.referenced.clone();
     normal(schema, schema.root, &mut known).to_text()

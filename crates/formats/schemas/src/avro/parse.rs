@@ -5,12 +5,14 @@ use crate::SchemaError;
 use crate::json::{Json, Object};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The reserved attributes of types and of fields. All others are custom properties.
+/// The attribute names that Avro reserves in a type definition. Any other attribute is a custom
+/// property.
 const TYPE_ATTRIBUTES: [&str; 10] =
     ["doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"];
 const FIELD_ATTRIBUTES: [&str; 6] = ["default", "doc", "name", "order", "type", "aliases"];
 
-/// The maximum size of a fixed type, since a value is read into memory whole.
+/// The maximum size in bytes of an Avro `fixed` type. It is limited because each value is read into
+/// memory whole.
 const FIXED_MAX: i64 = 1 << 30;
 
 pub(super) fn parse(
@@ -51,7 +53,7 @@ struct Scope<'a> {
     namespace: Option<&'a str>,
     /// The dotted path of the type being parsed, for error messages.
     path: &'a str,
-    /// Whether names are validated. Older Avro libraries accepted any.
+    /// Whether the names in the Avro schema are validated. Older Avro libraries accepted any name.
     is_strict: bool,
 }
 
@@ -59,7 +61,8 @@ struct Scope<'a> {
 struct Parser {
     types: Vec<Type>,
     names: BTreeMap<String, TypeId>,
-    /// Forward references: the placeholder type, the name and the path of the use.
+    /// The uses of Avro type names that were not yet defined when parsed. Each entry holds a
+    /// placeholder type, the name, and the path in the schema where the name is used.
     forward_references: Vec<(TypeId, Name, String)>,
     /// Maps the placeholder type of each forward reference to the type that it resolved to.
     resolved: BTreeMap<TypeId, TypeId>,
@@ -229,7 +232,8 @@ impl Parser {
         Ok(parsed)
     }
 
-    /// Like Java, parses a string default as a number for float and double fields.
+    /// Returns the default value of an Avro field of type `of`. As in Avro's Java library, a string
+    /// default of a `float` or `double` field is parsed as a number.
     fn default_of(&self, of: TypeId, default: Option<&Json>) -> Option<Json> {
         let default = default?;
         if let (Kind::Float | Kind::Double, Json::String(text)) = (&self.types[of.0].kind, default)
@@ -364,7 +368,8 @@ fn check_name(name: &str, scope: Scope<'_>) -> Result<(), SchemaError> {
     Err(SchemaError::new(scope.path, reason))
 }
 
-/// Limits the nesting of the canonical text, which defines each named type at its first use.
+/// Fails if the Avro schema's canonical text would be nested too deeply. That text defines each
+/// named type inline at its first use.
 fn check_nesting(schema: &AvroSchema) -> Result<(), SchemaError> {
     let mut seen = BTreeSet::new();
     let mut waiting = vec![(schema.root, 0)];

@@ -103,8 +103,8 @@ impl Writer<'_> {
         write_string(word, &mut self.out);
     }
 
-    /// Starts a named type's definition and returns `true`, or writes just its name if already
-    /// defined.
+    /// Writes the start of a named Avro type's definition and returns `true`. If the type has
+    /// already been defined in the output, writes only its name and returns `false`.
     fn begin_named(
         &mut self,
         id: TypeId,

@@ -5,8 +5,8 @@ use super::{AvroSchema, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
 
-/// How many values the validation of Avro data may visit beyond one per input byte. A schema can
-/// describe exponentially many values that take zero bytes.
+/// Validating Avro data may visit one value per input byte, plus this number of values. The limit
+/// is needed because a schema can describe exponentially many values that take zero bytes.
 const VALUES_MAX: usize = 1_000_000;
 
 impl AvroSchema {

@@ -20,16 +20,17 @@ use crate::json::Json;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// The maximum depth to which subschemas are inlined in a bundle. Deeper ones become separate,
-/// referenced definitions, so that the validation library recurses only shallowly between two
-/// references.
+/// The maximum depth to which subschemas are inlined when a JSON Schema and its references are
+/// merged into one document. Deeper subschemas become separate, referenced definitions, so that the
+/// validation library recurses only shallowly between two references.
 const INLINE_DEPTH_MAX: usize = 8;
 
 /// The maximum number of subschemas in a bundle, the self-contained document built from a JSON
 /// Schema and its references. Dynamic references can need several copies of a subschema.
 const SUBSCHEMAS_MAX: usize = 200_000;
 
-/// The formats that are asserted up to draft 7. From 2019-09 on, `format` is an annotation.
+/// The values of the JSON Schema keyword `format` that are validated in drafts up to 7. From draft
+/// 2019-09 on, `format` is only an annotation.
 const FORMATS: [&str; 13] = [
     "date",
     "date-time",
@@ -46,8 +47,9 @@ const FORMATS: [&str; 13] = [
     "regex",
 ];
 
-/// The JSON Schema resources (documents or subschemas with their own ID) with dynamic anchors that
-/// evaluation has entered, outermost first.
+/// The scope in which a JSON Schema `$dynamicRef` is resolved. It lists the enclosing schema
+/// resources that have dynamic anchors, outermost first. A resource is a document or a subschema
+/// with its own ID.
 type DynamicScope<'a> = Vec<Node<'a>>;
 
 pub(super) fn bundle(root: Node<'_>) -> Result<Value, SchemaError> {
@@ -64,7 +66,8 @@ pub(super) fn bundle(root: Node<'_>) -> Result<Value, SchemaError> {
 #[derive(Default)]
 struct Bundler<'a> {
     nodes: Vec<(Node<'a>, DynamicScope<'a>)>,
-    /// Indexes into `nodes`, by the addresses of the scope and the node.
+    /// The index in `nodes` of each subschema that has been added. The key is the memory addresses
+    /// of the schemas in its dynamic scope, followed by its own address.
     indexes: BTreeMap<Vec<usize>, usize>,
     subschemas: usize,
 }
@@ -187,7 +190,9 @@ impl<'a> Bundler<'a> {
         Ok(out.into())
     }
 
-    /// Links to the targets of the schema's references.
+    /// Resolves each reference keyword (such as `$ref`) of the JSON Schema `node`. Returns one
+    /// subschema per reference, which points to the target's copy in the merged, self-contained
+    /// document.
     fn references(
         &mut self,
         node: Node<'a>,

@@ -11,10 +11,11 @@ use crate::json::Json;
 pub(super) enum Shape {
     Schema,
     Schemas,
-    /// A schema or an array of schemas: `items`.
+    /// The JSON Schema keyword takes a schema or an array of schemas, as `items` does.
     SchemaOrSchemas,
     SchemasByName,
-    /// A map to schemas or to arrays of property names: `dependencies`.
+    /// The JSON Schema keyword takes an object whose values are schemas or arrays of property
+    /// names, as `dependencies` does.
     Dependencies,
     NamesByName,
     Names,
@@ -83,7 +84,8 @@ const KEYWORDS: [(&str, Shape, Draft); 48] = [
 
 const TYPES: [&str; 7] = ["null", "boolean", "object", "array", "number", "string", "integer"];
 
-/// The shape of a keyword's value, if `draft` has the keyword.
+/// Returns the kind of JSON value that the JSON Schema keyword `keyword` must have, or `None` if
+/// `draft` lacks that keyword.
 pub(super) fn shape_of(keyword: &str, draft: Draft) -> Option<Shape> {
     KEYWORDS
         .iter()

@@ -26,7 +26,7 @@ use validators::Validators;
 /// The maximum number of subschema pairs that one compatibility check compares. `anyOf` and `oneOf`
 /// multiply the number of pairs.
 const STEPS_MAX: usize = 20_000;
-/// The maximum recursion depth of a comparison.
+/// The maximum recursion depth when two JSON Schemas are compared for compatibility.
 const DEPTH_MAX: usize = 100;
 /// The maximum number of incompatibilities reported for one pair of schemas. A shared definition
 /// repeats its incompatibilities at every use.
@@ -55,10 +55,12 @@ struct Comparison {
     /// The incompatibilities of each pair of old and new schemas compared so far. A pair still
     /// being compared is assumed to be compatible, which ends recursion.
     known: BTreeMap<Key, Vec<Incompatibility>>,
-    /// The schema pairs found compatible, in order. They are forgotten if an enclosing pair that
-    /// was assumed to be compatible turns out not to be.
+    /// The pairs of old and new subschemas found compatible so far, in order. A result may rest on
+    /// the assumption that an enclosing pair is compatible, and is discarded if that assumption
+    /// proves false.
     compatible: Vec<Key>,
-    /// The schema pairs whose cached or assumed result another comparison has used.
+    /// The pairs of old and new subschemas whose compatibility result, cached or provisionally
+    /// assumed, was used while comparing another pair.
     reused: BTreeSet<Key>,
     identical: IdenticalSchemas,
     validators: Validators,
@@ -68,7 +70,8 @@ struct Comparison {
 }
 
 impl Comparison {
-    /// Lists why a value accepted by all of `old` may be rejected by one of `new`.
+    /// Compares two lists of JSON subschemas. Returns the reasons why a value that satisfies every
+    /// schema in `old` might violate a schema in `new`.
     fn compare(&mut self, old: &[Node<'_>], new: &[Node<'_>], path: &str) -> Vec<Incompatibility> {
         if new.iter().all(|new| old.iter().any(|old| self.identical.contains(*old, *new))) {
             return Vec::new();
@@ -251,7 +254,8 @@ impl Comparison {
         vec![Incompatibility::new(Rule::ConditionChanged, path, reason)]
     }
 
-    /// Compares one schema's own keywords, excluding combinators.
+    /// Compares the keywords that a JSON Schema states directly, leaving out those that combine
+    /// subschemas, such as `anyOf`.
     fn compare_own(
         &mut self,
         old: &Conjunction<'_>,
@@ -387,7 +391,8 @@ impl Comparison {
     }
 }
 
-/// The schemas of an array's leading items, and of the remaining ones.
+/// Returns the JSON Schemas for an array's items: one for each leading position (a tuple), and one
+/// for all remaining items.
 fn items_of<'a>(node: Node<'a>) -> (Vec<Node<'a>>, Option<Node<'a>>) {
     let (first, rest) = node.items();
     (first, rest.or_else(|| node.schema("unevaluatedItems")))

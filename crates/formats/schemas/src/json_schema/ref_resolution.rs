@@ -26,22 +26,24 @@ const BASE_BYTES_MAX: usize = 2048;
 /// A root schema and its referenced documents.
 #[derive(Debug)]
 pub(super) struct Documents {
-    /// The root schema, then the referenced ones with their reference names.
+    /// The root JSON Schema document, followed by the documents that it references, each with its
+    /// reference name.
     all: Vec<(String, Json)>,
     /// The lookup table of schema IDs and anchors, built at first use. It holds memory addresses,
     /// so a copied or changed document needs a new table.
     index: OnceLock<Index>,
 }
 
-/// The IDs and anchors of all documents. A resource is a document or a subschema with its own ID.
+/// A lookup table of the IDs and anchors in a JSON Schema and the documents that it references.
 #[derive(Debug, Default)]
 struct Index {
     by_uri: BTreeMap<String, Location>,
     /// The base URI of each resource (a document or a subschema with its own ID), keyed by the
     /// resource's memory address.
     bases: BTreeMap<usize, String>,
-    /// The location of each anchor, keyed by the memory address of its schema resource and by its
-    /// name. `$recursiveAnchor` has the empty name.
+    /// The location of each JSON Schema anchor. The key is the memory address of the enclosing
+    /// document or subschema with an ID, and the anchor's name. `$recursiveAnchor` has the empty
+    /// name.
     anchors: BTreeMap<(usize, String), Location>,
     /// The memory addresses of the resources (documents or subschemas with their own ID) that have
     /// a dynamic anchor.
@@ -132,7 +134,9 @@ impl Index {
             .or_insert_with(|| location.to_vec());
     }
 
-    /// Adds the IDs and anchors in and below `node`. `is_map` is set for the value of one of `MAPS`.
+    /// Adds the JSON Schema IDs and anchors in and below `node` to the lookup table. `is_map` means
+    /// that `node` is not a schema but a map of names to schemas, such as the value of
+    /// `properties`.
     fn add(&mut self, node: Node<'_>, base: &str, location: &mut Location, is_map: bool) {
         let text = |name: &str| node.keyword(name).and_then(Json::as_str);
         let own_base = text(node.draft().id()).filter(|id| !id.starts_with('#')).map(|id| {
@@ -173,7 +177,8 @@ impl Index {
     }
 }
 
-/// Resolves `reference` against `base` by RFC 3986. One that is not a valid URI stays as it is.
+/// Resolves the URI `reference` against `base` by RFC 3986. A reference that is not a valid URI is
+/// returned unchanged.
 fn join(base: &str, reference: &str) -> String {
     let base = Some(base.split('#').next().unwrap_or_default())
         .filter(|base| base.len() <= BASE_BYTES_MAX);
@@ -194,7 +199,8 @@ impl<'a> Node<'a> {
         std::ptr::from_ref(self.json).addr()
     }
 
-    /// Wraps a subschema of this one.
+    /// Creates the node for `json`, a subschema of this JSON Schema, with the context needed to
+    /// resolve its references.
     pub(super) fn inner(&self, json: &'a Json) -> Self {
         let id = json.get(self.draft().id()).and_then(Json::as_str);
         let is_resource = id.is_some_and(|id| !id.starts_with('#'));
@@ -229,7 +235,8 @@ impl<'a> Node<'a> {
         self.draft() <= Draft::Seven && self.keyword("$ref").is_some()
     }
 
-    /// The reference of this schema, if it has one.
+    /// Returns the value of this JSON Schema's `$ref`, `$dynamicRef` or `$recursiveRef` keyword, if
+    /// it has one.
     pub(super) fn reference(&self) -> Option<&'a str> {
         REFERENCE_KEYWORDS.into_iter().find_map(|name| self.keyword(name).and_then(Json::as_str))
     }
@@ -240,20 +247,22 @@ impl<'a> Node<'a> {
         self.keyword("$dynamicAnchor").and_then(Json::as_str).or(is_recursive.then_some(""))
     }
 
-    /// The enclosing resource, if it has a dynamic anchor.
+    /// Returns the enclosing JSON Schema resource (the nearest document or subschema with its own
+    /// ID), if that resource has a dynamic anchor.
     pub(super) fn dynamic_resource(&self) -> Option<Self> {
         let resource = Self { json: self.resource, ..*self };
         self.documents.index().dynamic.contains(&resource.address()).then_some(resource)
     }
 
-    /// The schema that declares `anchor` in this resource.
+    /// Returns the subschema that declares `anchor` within this JSON Schema resource (a document or
+    /// a subschema with its own ID).
     pub(super) fn anchored(&self, anchor: &str) -> Option<Self> {
         let anchors = &self.documents.index().anchors;
         self.documents.at(anchors.get(&(self.address(), anchor.to_owned()))?)
     }
 
-    /// The schema that declares `anchor` in any resource of this document. Stored schemas may rely
-    /// on that.
+    /// Returns the subschema that declares `anchor` anywhere in this JSON Schema document, even
+    /// under a different schema ID. Already registered schemas may rely on this lenient lookup.
     fn anchored_in_document(&self, anchor: &str) -> Option<Self> {
         let anchors = self.documents.index().anchors.iter();
         let found =
@@ -261,7 +270,7 @@ impl<'a> Node<'a> {
         self.documents.at(found.map(|(_, at)| at).min()?)
     }
 
-    /// The `const` or `enum` values.
+    /// Returns the values that this JSON Schema lists in its `const` or `enum` keyword.
     pub(super) fn listed_values(&self) -> Option<&'a [Json]> {
         match self.keyword("const") {
             Some(one) if self.draft() >= Draft::Six => Some(std::slice::from_ref(one)),
@@ -269,7 +278,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The schemas of an array's leading items, and of the remaining ones.
+    /// Returns the JSON Schemas for an array's items: one for each leading position (a tuple), and
+    /// one for all remaining items.
     pub(super) fn items(&self) -> (Vec<Self>, Option<Self>) {
         match self.keyword("items") {
             Some(Json::Array(_)) => (self.schemas("items"), self.schema("additionalItems")),

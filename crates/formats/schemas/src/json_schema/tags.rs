@@ -15,12 +15,12 @@ use super::JsonSchema;
 use crate::json::{Json, Object};
 use crate::tags::Visit;
 
-/// The JSON Schema keywords that hold a list of subschemas, each with its spelling in the path of a
-/// tagged element.
+/// The JSON Schema keywords that hold a list of subschemas. Each is paired with its spelling in the
+/// paths that identify schema elements for Confluent tags.
 const COMBINED: [(&str, &str); 3] = [("allOf", "allof"), ("anyOf", "anyof"), ("oneOf", "oneof")];
 
-/// The JSON Schema keywords that hold one subschema, each with its spelling in the path of a tagged
-/// element.
+/// The JSON Schema keywords that hold one subschema. Each is paired with its spelling in the paths
+/// that identify schema elements for Confluent tags.
 const SINGLE: [(&str, &str); 5] = [
     ("items", "array."),
     ("if", "conditional.if."),
@@ -30,13 +30,15 @@ const SINGLE: [(&str, &str); 5] = [
 ];
 
 impl JsonSchema {
-    /// Visits the objects and properties of the root document.
+    /// Calls `visit` for each object and property that can carry Confluent tags in the root JSON
+    /// Schema document.
     pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
         walk(self.documents.root_mut(), &mut String::new(), false, visit);
     }
 }
 
-/// Visits a subschema and its descendants, with `path` as the prefix. The JSON parser has already
+/// Calls `visit` for each element that can carry Confluent tags in the subschema `json` and below
+/// it. Their paths start with `path`. The recursion is safe because the JSON parser has already
 /// bounded the depth.
 fn walk(json: &mut Json, path: &mut String, is_property: bool, visit: &mut Visit<'_>) {
     let Json::Object(members) = json else { return };

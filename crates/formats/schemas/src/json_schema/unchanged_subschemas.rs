@@ -49,7 +49,8 @@ impl IdenticalSchemas {
     }
 }
 
-/// Compares the keywords of two schemas, and adds their subschemas to `pending`.
+/// Returns `false` if the JSON Schemas `a` and `b` differ in their direct keywords, ignoring
+/// annotations. Pairs of their subschemas are added to `pending` to be compared later.
 fn match_keywords<'a>(a: Node<'a>, b: Node<'a>, pending: &mut Vec<Pair<'a>>) -> bool {
     let (Json::Object(old), Json::Object(new)) = (a.json, b.json) else { return a.json == b.json };
     // A definition matters only where it is referenced, unless it can replace a dynamic anchor.

@@ -7,24 +7,29 @@ use crate::SchemaError;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The maximum nesting of bundled subschemas. A reference adds three levels.
+/// The maximum nesting depth of subschemas below `unevaluatedProperties` or `unevaluatedItems`,
+/// which protects the JSON Schema compiler's stack. Each reference counts as three levels.
 const DEPTH_MAX: usize = 128;
 
 /// The keywords whose subschemas apply to the same value as their parent.
 const IN_PLACE: [&str; 7] = ["allOf", "anyOf", "oneOf", "if", "then", "else", "dependentSchemas"];
 
-/// How the compiler reaches a subschema.
+/// The way in which the `jsonschema` library reaches a subschema while it compiles a schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Edge {
-    /// In ordinary compilation, where the library bounds the nesting of references itself.
+    /// The subschema is reached in ordinary compilation, where the `jsonschema` library itself
+    /// bounds the nesting of references.
     Ordinary,
-    /// Through one of `IN_PLACE`, while collecting the evaluated properties or items.
+    /// The subschema is reached through a keyword in `IN_PLACE`, such as `allOf`, while the
+    /// `jsonschema` library compiles `unevaluatedProperties` or `unevaluatedItems`.
     InPlace,
-    /// Through `$ref`, while collecting them.
+    /// The subschema is reached through `$ref` while the `jsonschema` library compiles
+    /// `unevaluatedProperties` or `unevaluatedItems`.
     Reference,
 }
 
-/// Fails if compiling the `nodes` of a bundle would recurse too deeply.
+/// Fails if compiling the JSON subschemas in `nodes` would recurse too deeply below
+/// `unevaluatedProperties` or `unevaluatedItems`.
 pub(super) fn check_depth(nodes: &[Value]) -> Result<(), SchemaError> {
     let mut heights = Heights { nodes, known: BTreeMap::new() };
     if nodes.iter().all(|node| heights.measure(node, Edge::Ordinary, 0).is_some()) {
@@ -37,7 +42,9 @@ pub(super) fn check_depth(nodes: &[Value]) -> Result<(), SchemaError> {
 
 struct Heights<'a> {
     nodes: &'a [Value],
-    /// By the subschema's address. An entry is 0 while it is being measured, which ends cycles.
+    /// The cached number of nesting levels below each JSON subschema, keyed by its memory address
+    /// and by how it was reached. An entry is 0 while the subschema is being measured, which ends
+    /// cycles.
     known: BTreeMap<(usize, Edge), usize>,
 }
 

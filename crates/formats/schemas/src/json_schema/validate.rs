@@ -16,8 +16,9 @@ pub(super) const BUDGET_KEYWORD: &str = "keld:budget";
 /// The maximum number of references that one validation follows.
 const STEPS_MAX: usize = 1_000_000;
 
-/// The maximum number of references that a validation follows while it collects errors, which takes
-/// memory, or runs within a compatibility check. Lower than `STEPS_MAX`.
+/// The maximum number of references that a JSON Schema validation follows in two cases: while it
+/// collects errors, which takes memory, and within a compatibility check. It is lower than the
+/// general limit, `STEPS_MAX`.
 const QUICK_STEPS_MAX: usize = 20_000;
 
 /// The maximum stack space in bytes that one validation may use. Threads have at least 2 MiB.
@@ -26,7 +27,7 @@ const STACK_BYTES_MAX: usize = 768 << 10;
 /// The maximum number of backtracking steps in one regex match. A value that needs more is invalid.
 const BACKTRACK_STEPS_MAX: usize = 100_000;
 
-/// The size limit of a compiled pattern.
+/// The size limit in bytes of one compiled regular expression in a JSON Schema.
 const PATTERN_BYTES_MAX: usize = 10 << 20;
 
 /// The maximum number of digits of an integer that is validated exactly. Longer integers are
@@ -34,7 +35,8 @@ const PATTERN_BYTES_MAX: usize = 10 << 20;
 const INTEGER_DIGITS_MAX: usize = 1000;
 
 thread_local! {
-    /// The steps left in this thread's validation, and the stack address at which it began. The
+    /// The limits of the JSON Schema validation running on this thread: the number of steps left,
+    /// and the stack address at which it began. They are thread-local because the validation
     /// library passes no context to custom keywords.
     static BUDGET: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
 }
@@ -61,7 +63,7 @@ impl CompiledSchema {
         })
     }
 
-    /// Compiles a schema that has only `pattern`.
+    /// Compiles a JSON Schema whose only keyword is `pattern`, with the given regular expression.
     pub(super) fn of_pattern(pattern: &str) -> Result<Self, SchemaError> {
         Self::new(&[("pattern", pattern)].into_iter().collect())
     }
@@ -82,13 +84,15 @@ impl CompiledSchema {
         }
     }
 
-    /// Whether the value is valid. Returns `false` after `QUICK_STEPS_MAX` steps.
+    /// Whether `value` is valid for this JSON Schema. Also returns `false` if the validation
+    /// follows more than `QUICK_STEPS_MAX` references.
     pub(super) fn accepts(&self, value: &Json) -> bool {
         with_budget(QUICK_STEPS_MAX, || self.0.is_valid(&to_value(value))) == Some(true)
     }
 }
 
-/// Rewrites `[\w-.]`, which Java and browsers accept, so that the hyphen is a literal here too.
+/// Rewrites a regular expression so that the hyphen in a character class such as `[\w-.]` is a
+/// literal. Java and browsers read it that way, so schemas rely on it.
 pub(super) fn portable_pattern(pattern: &str) -> String {
     let escape =
         |pattern: String, class| pattern.replace(&format!("\\{class}-"), &format!("\\{class}\\-"));

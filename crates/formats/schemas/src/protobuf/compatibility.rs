@@ -5,7 +5,7 @@ use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema};
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A class of field types that can read each other's values.
+/// A class of Protobuf field types that share a wire encoding, and so can read each other's values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Encoding {
     Varint,
@@ -16,7 +16,8 @@ enum Encoding {
     Fixed64,
     Float,
     Double,
-    /// A message, with its package-relative name and its full name.
+    /// A field type that is a Protobuf message. Holds the message's name without the package, and
+    /// its full name.
     Message(String, String),
     Map(Box<(Encoding, Encoding)>),
     Unknown,
@@ -111,10 +112,12 @@ impl Encoding {
 struct Comparison<'a> {
     reader: Side<'a>,
     writer: Side<'a>,
-    /// The reader and writer message pairs, by full name, that are or were being compared.
+    /// The pairs of reader and writer Protobuf messages, by full name, whose comparison has started
+    /// or finished.
     seen: BTreeSet<(String, String)>,
-    /// The pairs of reader and writer messages, by full name, that fields refer to and that still
-    /// have to be compared. They are queued because a chain of them can be too long for recursion.
+    /// The pairs of reader and writer Protobuf messages, by full name, that still have to be
+    /// compared because fields refer to them. A queue is used because a chain of such references
+    /// can be too long for recursion.
     pending: Vec<(String, String)>,
     found: Vec<Incompatibility>,
 }
@@ -124,7 +127,8 @@ impl<'a> Comparison<'a> {
         self.found.push(Incompatibility::new(rule, path, reason));
     }
 
-    /// Compares the messages defined in a file or message, matched by name.
+    /// Checks the Protobuf messages in `new` for compatibility with the messages of the same name
+    /// in `old`. Both lists are the definitions of one file or enclosing message.
     fn compare_types(&mut self, new: &'a [Definition], old: &'a [Definition], scope: &str) {
         for definition in old {
             let Definition::Message(old) = definition else { continue };

@@ -22,13 +22,14 @@ const ROOT: &str = "default";
 /// compiler never follows a deep import chain.
 const INDEX: &str = "keld/index.proto";
 
-/// The options that affect the wire format or the JSON mapping.
+/// The Protobuf options that affect the wire format or the JSON mapping.
 const ESSENTIAL_OPTIONS: [&str; 4] = ["json_name", "packed", "allow_alias", "map_entry"];
 
 /// The maximum number of dots in an option's name. Each can add a level to the compiler's recursion.
 const OPTION_NAME_DOTS_MAX: usize = 32;
 
-/// Compiles `file`. If its options do not compile, only tags and the essential options are kept.
+/// Compiles the `.proto` file `file` to a descriptor. If that fails, tries again without any
+/// options except Confluent's tags and those in `ESSENTIAL_OPTIONS`.
 pub(super) fn compile(
     file: &File,
     imports: &[Import],
@@ -104,7 +105,8 @@ fn collect_extensions(extends: &[Extend], types: &[Definition], found: &mut BTre
     }
 }
 
-/// File texts by import path. Nothing is read from the disk.
+/// The texts of the `.proto` files that the Protobuf compiler may import, by import path. Nothing
+/// is read from the disk.
 struct Sources(BTreeMap<String, String>);
 
 impl FileResolver for Sources {
@@ -115,7 +117,7 @@ impl FileResolver for Sources {
     }
 }
 
-/// Rewrites a file in the spelling that `protoc` accepts.
+/// Rewrites a parsed `.proto` file into the syntax that `protoc` accepts.
 #[derive(Clone, Copy)]
 struct Rewriter<'a> {
     names: &'a Names,

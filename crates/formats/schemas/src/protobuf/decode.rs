@@ -17,21 +17,24 @@ use crate::json::{DEPTH_MAX, Json, Object};
 use keld_types::base64;
 
 impl ProtobufSchema {
-    /// Decodes the message selected by `indexes` to JSON with the field names of the `.proto` file.
-    /// Absent fields are omitted, and 64-bit integers are numbers.
+    /// Decodes Protobuf `bytes` to JSON, using the field names of the `.proto` file. `indexes` are
+    /// the Confluent message indexes that select the message type. Absent fields are omitted, and
+    /// 64-bit integers become JSON numbers.
     pub fn read(&self, indexes: &[usize], bytes: &[u8]) -> Result<Json, SchemaError> {
         let (message, scope) = self.message(indexes)?;
         let value = read(&self.names, message, &scope, bytes, 0);
         value.map_err(|error| SchemaError::at(&scope, error))
     }
 
-    /// Decodes the message selected by `indexes` with Protobuf's standard JSON mapping, including
-    /// default values, as Confluent's REST Proxy does.
+    /// Decodes Protobuf `bytes` with the standard JSON mapping, including default values, as
+    /// Confluent's REST Proxy does. `indexes` are the Confluent message indexes that select the
+    /// message type.
     pub fn read_standard(&self, indexes: &[usize], bytes: &[u8]) -> Result<Json, SchemaError> {
         json_mapping::decode(self.message_descriptor(&self.name_of(indexes)?)?, bytes)
     }
 
-    /// Returns the full name of the message selected by `indexes`.
+    /// Returns the full name of the Protobuf message type that the Confluent message indexes
+    /// `indexes` select in the `.proto` file.
     pub fn name_of(&self, indexes: &[usize]) -> Result<String, SchemaError> {
         self.message(indexes).map(|(_, name)| name)
     }
@@ -113,7 +116,7 @@ fn read(
     Ok(Json::Object(members))
 }
 
-/// The wire value of a type's default.
+/// Returns the default value of the Protobuf type `of` in its wire form: zero, or empty bytes.
 fn default_of(names: &Names, of: &str, scope: &str) -> Raw<'static> {
     match of {
         "double" | "fixed64" | "sfixed64" => Raw::Bytes(&[0; 8]),

@@ -37,11 +37,13 @@ const TYPES: [&str; 19] = [
 /// A `.proto` file reconstructed from a binary `FileDescriptorProto`.
 pub(super) struct DecodedFile {
     pub(super) file: File,
-    /// Whether custom options were left out because the pool does not define them.
+    /// Whether custom options were left out of the decoded `.proto` file because the descriptor
+    /// pool does not define them.
     pub(super) has_unknown_options: bool,
 }
 
-/// Decodes a descriptor, with the custom options that `pool` defines. `prost` bounds the nesting.
+/// Decodes a binary `FileDescriptorProto` into a `.proto` file, with the custom options that `pool`
+/// defines. The `prost` crate limits the nesting depth.
 pub(super) fn decode(bytes: &[u8], pool: &DescriptorPool) -> Result<DecodedFile, SchemaError> {
     let invalid = || SchemaError::new("descriptor", "not a valid FileDescriptorProto");
     let kind =
@@ -74,7 +76,8 @@ pub(super) fn decode(bytes: &[u8], pool: &DescriptorPool) -> Result<DecodedFile,
     Ok(DecodedFile { file, has_unknown_options: reader.has_unknown_options })
 }
 
-/// A message of `descriptor.proto`. The typed structs of `prost-types` drop custom options.
+/// A dynamically typed view of one of the messages in Protobuf's `descriptor.proto`. It is used
+/// because the typed structs of `prost-types` drop custom options.
 #[derive(Clone, Copy)]
 struct Proto<'a>(&'a DynamicMessage);
 
@@ -111,7 +114,8 @@ impl<'a> Proto<'a> {
         self.get("options")?.as_message().map(Proto)
     }
 
-    /// The `reserved` statements. `end_offset` is 1 where the end of a range is exclusive.
+    /// Returns the `reserved` statements of this message or enum descriptor. `end_offset` is
+    /// subtracted from the end of each range: pass 1 if the descriptor stores exclusive ends.
     fn reserved(self, end_offset: i32) -> Vec<Vec<Reserved>> {
         let numbers =
             self.messages("reserved_range").map(|range| range.range(end_offset)).collect();
@@ -249,7 +253,8 @@ impl Reader {
         Service { name: proto.name(), options: self.options(proto), methods }
     }
 
-    /// The built-in options of a definition, then the custom ones.
+    /// Returns the Protobuf options of the descriptor `parent`: first the built-in options, then
+    /// the custom ones.
     fn options(&mut self, parent: Proto<'_>) -> Vec<ProtoOption> {
         let Some(Proto(message)) = parent.options() else { return Vec::new() };
         self.has_unknown_options |= message.unknown_fields().next().is_some();

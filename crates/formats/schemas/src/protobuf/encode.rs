@@ -13,7 +13,8 @@ use crate::SchemaError;
 use crate::json::{Json, to_float};
 use keld_types::base64;
 
-/// The types of `google.protobuf` that the standard mapping writes as a string, number or boolean.
+/// The well-known types in `google.protobuf` that Protobuf's standard JSON mapping writes as a
+/// string, number or boolean.
 const SCALAR_TYPES: [&str; 12] = [
     "Timestamp",
     "Duration",
@@ -32,7 +33,7 @@ const SCALAR_TYPES: [&str; 12] = [
 /// 2^53: from this magnitude on, a double cannot represent every integer.
 const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
 
-/// The field that a value is written to.
+/// The Protobuf field into which a JSON value is being encoded.
 #[derive(Clone, Copy)]
 struct Target<'a> {
     type_name: &'a str,
@@ -45,7 +46,7 @@ struct Target<'a> {
 }
 
 impl ProtobufSchema {
-    /// Encodes a JSON value as the file's first message.
+    /// Encodes a JSON value as Protobuf bytes, using the first message type in the `.proto` file.
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let (message, name) = self.message(&[0])?;
         self.encode_message(message, &name, value, &name)
@@ -86,7 +87,8 @@ impl ProtobufSchema {
         Ok(out.0)
     }
 
-    /// Whether `null` is a value of the field's type, rather than the absence of one.
+    /// Whether JSON `null` is a real value of the Protobuf field's type, instead of meaning that
+    /// the field is unset.
     fn holds_null(&self, field: &Field, scope: &str) -> bool {
         let FieldType::Plain(name) = &field.of else { return false };
         field.label != Some(Label::Repeated)
@@ -161,8 +163,9 @@ impl ProtobufSchema {
     }
 }
 
-/// Whether `value` spells out the fields of a `Struct`, `Value` or `ListValue` as `decode.rs` does.
-/// Any other JSON is the content itself, as in the standard mapping.
+/// Whether the JSON `value` lists the Protobuf fields of a `google.protobuf` `Struct`, `Value` or
+/// `ListValue` explicitly, as in `{"string_value": "a"}`. `decode.rs` produces this form. Any other
+/// JSON is taken as the content itself, as in Protobuf's standard JSON mapping.
 fn is_plain_form(name: &str, value: &Json, depth: usize) -> bool {
     let Some(fields) = value.as_object().filter(|fields| fields.len() <= 1) else { return false };
     let simple = name.rsplit('.').next().unwrap_or_default();

@@ -11,7 +11,8 @@ use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{Deserializer, Error as _, IntoDeserializer, Visitor};
 use std::io;
 
-/// Decodes a message to JSON with sorted keys. Fields without presence have their default values.
+/// Decodes a Protobuf message to JSON with sorted keys. Unset fields that do not track presence,
+/// such as plain proto3 scalars, appear with their default values.
 pub(super) fn decode(descriptor: MessageDescriptor, bytes: &[u8]) -> Result<Json, SchemaError> {
     let name = descriptor.full_name().to_owned();
     let message =
@@ -37,7 +38,8 @@ pub(super) fn encode(
     Ok(encode_sorted(message.map_err(|error| SchemaError::at(path, error))?))
 }
 
-/// Encodes a message with its maps in key order. Equal record keys must have equal bytes.
+/// Encodes a Protobuf message with its map entries sorted by key, because equal Kafka record keys
+/// must serialize to equal bytes.
 fn encode_sorted(mut message: DynamicMessage) -> Vec<u8> {
     let mut out = Writer::default();
     let descriptor = message.descriptor();
@@ -74,8 +76,8 @@ fn encode_sorted(mut message: DynamicMessage) -> Vec<u8> {
     out.0
 }
 
-/// A compact JSON formatter that bounds the nesting of objects. The decoder's own limit starts
-/// again inside each `google.protobuf.Any`.
+/// A compact JSON formatter that limits the nesting depth of objects. The Protobuf decoder's depth
+/// limit is not enough, because it restarts inside each `google.protobuf.Any`.
 struct DepthLimit(usize);
 
 impl serde_json::ser::Formatter for DepthLimit {
@@ -104,7 +106,8 @@ impl serde_json::ser::Formatter for DepthLimit {
     }
 }
 
-/// Feeds a `Json` to `serde`. `serde_json` presents numbers differently with `arbitrary_precision`.
+/// A `serde` deserializer over a `Json` value. It is used instead of `serde_json`, which presents
+/// numbers differently when its `arbitrary_precision` feature is enabled.
 struct JsonInput<'a>(&'a Json);
 
 impl<'de> IntoDeserializer<'de> for JsonInput<'de> {

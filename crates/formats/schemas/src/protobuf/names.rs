@@ -53,7 +53,7 @@ impl Names {
         }
     }
 
-    /// A definition by its full name.
+    /// Looks up a Protobuf message or enum by its full name.
     pub(super) fn get(&self, full: &str) -> Option<ResolvedType<'_>> {
         Some(match self.0.get(full)? {
             Definition::Message(message) => ResolvedType::Message(message),
@@ -68,19 +68,21 @@ impl Names {
         }
     }
 
-    /// The name of an enum's constant.
+    /// Returns the name of the constant with value `number` in the Protobuf enum whose full name is
+    /// `full`.
     pub(super) fn constant(&self, full: &str, number: i32) -> Option<&str> {
         let mut constants = self.constants(full).iter();
         constants.find(|constant| constant.number == number).map(|constant| constant.name.as_str())
     }
 
-    /// The number of an enum's constant.
+    /// Returns the value of the constant `name` in the Protobuf enum whose full name is `full`.
     pub(super) fn number(&self, full: &str, name: &str) -> Option<i32> {
         let mut constants = self.constants(full).iter();
         constants.find(|constant| constant.name == name).map(|constant| constant.number)
     }
 
-    /// The types of a map, whether it is declared with `map` or as a repeated entry message.
+    /// Returns the key and value types of a Protobuf map field, whether it is declared with `map`
+    /// or as a repeated entry message.
     pub(super) fn map_type<'a>(&'a self, field: &'a Field, scope: &str) -> Option<MapType<'a>> {
         match &field.of {
             FieldType::Map(key, value) => Some(MapType { key, value, scope: scope.to_owned() }),
@@ -228,7 +230,7 @@ impl Names {
         Ok(())
     }
 
-    /// Returns the file in normal form, which is equal for equivalent files.
+    /// Returns the `.proto` file in normalized form, which is the same for equivalent files.
     pub(super) fn normalized(&self, file: &File) -> File {
         let scope = file.package.as_deref().unwrap_or_default();
         let sorted = |all: &[String]| {

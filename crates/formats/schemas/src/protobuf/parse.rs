@@ -20,7 +20,7 @@ pub(super) fn parse(text: &str) -> Result<File, SchemaError> {
 
 #[derive(Clone, PartialEq, Debug)]
 enum Token {
-    /// A dotted identifier or a number.
+    /// A token of a `.proto` file that is a dotted identifier or a number.
     Word(String),
     Text(String),
     Symbol(char),
@@ -466,7 +466,8 @@ impl Parser<'_> {
         Ok(message)
     }
 
-    /// Whether the current word is a field type: it is followed by a name, `=` and a number.
+    /// Whether the current token is the type at the start of a Protobuf field declaration, that is,
+    /// whether a name, `=` and a number follow it.
     fn is_field(&self) -> bool {
         let rest = self.rest().trim_start();
         let end = rest.find(|next: char| !next.is_ascii_alphanumeric() && next != '_');
@@ -475,7 +476,8 @@ impl Parser<'_> {
         end != Some(0) && number.starts_with(|first: char| first.is_ascii_digit())
     }
 
-    /// Parses a field. For a group, also returns its message.
+    /// Parses a Protobuf field declaration. For a proto2 group, also returns the message type that
+    /// the group defines.
     fn field(&mut self, depth: usize) -> Result<(Field, Option<Message>), SchemaError> {
         let label = match &self.token {
             Token::Word(word) => match word.as_str() {

@@ -48,7 +48,8 @@ pub(super) fn text(file: &File) -> String {
     out
 }
 
-/// The definitions to print separately. Groups are printed with their fields.
+/// Returns the Protobuf definitions in `types` that are printed as declarations of their own.
+/// Proto2 groups are left out, because each is printed with the field that declares it.
 fn shown(types: &[Definition]) -> impl Iterator<Item = &Definition> {
     types.iter().filter(|one| !matches!(one, Definition::Message(message) if message.is_group))
 }

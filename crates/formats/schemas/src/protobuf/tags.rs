@@ -8,15 +8,17 @@ const MESSAGE_META: &str = "(confluent.message_meta)";
 const FIELD_META: &str = "(confluent.field_meta)";
 const MEMBER: &str = "tags";
 
-/// The options of a message or field.
+/// The options of a Protobuf message or field, through which its Confluent tags are read and
+/// edited.
 struct Options<'a> {
     settings: &'a mut Vec<ProtoOption>,
-    /// The name of the option that holds the tags.
+    /// The name of the Protobuf option that holds the Confluent tags.
     name: &'static str,
 }
 
 impl ProtobufSchema {
-    /// Visits the messages and fields of this file.
+    /// Calls `visit` for each message and field of this `.proto` file, all of which can carry
+    /// Confluent tags.
     pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
         // The visitor may change options, which are part of the descriptor.
         self.compiled.take();
@@ -58,7 +60,8 @@ fn walk(types: &mut [Definition], path: &mut String, visit: &mut Visit<'_>) {
 }
 
 impl Options<'_> {
-    /// Whether `setting` sets the tags directly, as in `(confluent.field_meta).tags`.
+    /// Whether the Protobuf option `setting` names the Confluent `tags` field directly, as in
+    /// `(confluent.field_meta).tags`.
     fn is_tags(&self, setting: &ProtoOption) -> bool {
         setting.name.strip_prefix(self.name).and_then(|rest| rest.strip_prefix('.')) == Some(MEMBER)
     }

@@ -15,7 +15,7 @@ use super::{Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
 
-/// The Protobuf wire type of varints. The other wire types follow.
+/// The Protobuf wire type of varints.
 const VARINT: u64 = 0;
 const FIXED64: u64 = 1;
 const LENGTH_DELIMITED: u64 = 2;
@@ -31,7 +31,8 @@ struct ScopedMessage<'a> {
 }
 
 impl ProtobufSchema {
-    /// Checks that `bytes` is a valid encoding of the message selected by `indexes`.
+    /// Checks that `bytes` is a valid encoding of a Protobuf message. `indexes` are the Confluent
+    /// message indexes that select the message type in the `.proto` file.
     pub fn check_data(&self, indexes: &[usize], bytes: &[u8]) -> Result<(), SchemaError> {
         let (message, scope) = self.message(indexes)?;
         let mut rest = bytes;
@@ -148,7 +149,8 @@ fn known_field(
     }
 }
 
-/// Validates one value of a type, or a packed run of numbers for a repeated field.
+/// Validates one encoded value of a Protobuf field against the field's type. For a repeated numeric
+/// field, the value may be a packed list of numbers.
 fn value(
     names: &Names,
     (name, scope): (&str, &str),

@@ -47,8 +47,8 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// Splits a message into `(field number, value)` pairs, in wire order. The value of a group is the
-/// bytes between its markers.
+/// Splits an encoded Protobuf message into `(field number, value)` pairs, in wire order. The value
+/// of a proto2 group is the bytes between its start and end tags.
 pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     let mut rest = bytes;
     let mut fields = Vec::new();
@@ -72,7 +72,8 @@ fn value<'a>(rest: &mut &'a [u8], key: u64) -> Result<Raw<'a>, Malformed> {
     take(rest, length).map(Raw::Bytes)
 }
 
-/// Reads up to the end marker of the group that `start_key` began.
+/// Reads the content of a proto2 group up to its end tag. `start_key` is the wire tag that opened
+/// the group.
 fn group<'a>(rest: &mut &'a [u8], start_key: u64) -> Result<Raw<'a>, Malformed> {
     let mut body = *rest;
     let mut open_groups = 0_usize;

@@ -11,7 +11,8 @@ fn violation(schema: &Schema, value: &str) -> Option<String> {
     schema.check_data(None, value.as_bytes()).err().map(|error| error.to_string())
 }
 
-/// Joins `length` definitions, each made by `link` from a reference to the next.
+/// Builds a JSON Schema with a chain of `length` definitions. `link` creates each definition from a
+/// reference to the next one.
 fn chain(length: usize, link: impl Fn(&str) -> String, last: &str) -> String {
     let links = (0..length).map(|at| {
         format!(r#""d{at}":{},"#, link(&format!(r##"{{"$ref":"#/$defs/d{}"}}"##, at + 1)))

@@ -44,7 +44,8 @@ static EVERYTHING: LazyLock<(ProtobufSchema, MessageDescriptor)> = LazyLock::new
     (schema, pool.get_message_by_name("M").unwrap())
 });
 
-/// Builds values from random numbers. It gives zeros when they run out, so values are finite.
+/// Builds test values from a list of random numbers. Once the list is used up, every further number
+/// is zero, so generation always ends.
 struct Generator(std::vec::IntoIter<u64>);
 
 impl Generator {

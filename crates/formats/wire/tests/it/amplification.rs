@@ -12,7 +12,8 @@ use crate::value::{Schema, Struct, Value, put_varint};
 /// The number of empty elements put into the array under test.
 const ELEMENTS: usize = 4000;
 
-/// Maximum live bytes per input byte, including the doubling of a growing array.
+/// The maximum bytes of memory that decoding may hold per byte of input. It allows for a growing
+/// array doubling its capacity.
 const AMPLIFICATION_MAX: usize = 80;
 
 /// Builds a message in which array number `target` has many empty elements, and every other array

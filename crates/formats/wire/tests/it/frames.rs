@@ -10,7 +10,7 @@ use keld_wire::{
     frame_length, parse_request, parse_response,
 };
 
-/// A frame without its length.
+/// Returns a Kafka protocol frame without its length prefix.
 fn body(frame: &Bytes) -> Bytes {
     let length = frame_length([frame[0], frame[1], frame[2], frame[3]], 1 << 20);
     assert_eq!(length, Ok(frame.len() - 4));

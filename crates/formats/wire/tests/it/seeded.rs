@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-/// The seed of this run: `KELD_FUZZ_SEED`, or 0.
+/// The random seed of this test run: the environment variable `KELD_FUZZ_SEED`, or 0.
 static RUN: LazyLock<u64> = LazyLock::new(|| {
     std::env::var("KELD_FUZZ_SEED").map_or(0, |seed| seed.parse().expect("KELD_FUZZ_SEED"))
 });

@@ -22,7 +22,8 @@ pub(crate) enum Value {
     Struct(Struct),
 }
 
-/// A struct: the values of the fields that exist in the version, in their order.
+/// A dynamically typed Kafka protocol struct: the values of the fields that exist in one message
+/// version, in schema order.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Struct {
     pub(crate) fields: Vec<Value>,
@@ -38,7 +39,7 @@ pub(crate) struct Shape {
     pub(crate) elements_max: usize,
 }
 
-/// A schema at a version.
+/// The schema of a Kafka message, together with the message version to use.
 #[derive(Clone, Copy)]
 pub(crate) struct Schema<'a> {
     pub(crate) message: &'a Message,
@@ -165,7 +166,7 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// The bytes of the message.
+    /// Encodes `value` in the Kafka wire format of this schema and version.
     pub(crate) fn bytes(self, value: &Struct) -> Vec<u8> {
         let mut out = Vec::new();
         self.put_struct(&mut out, &self.message.fields, value);
@@ -251,8 +252,9 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// Converts a message to the JSON that Kafka's JSON converters use. They read the content of
-    /// `records` fields (`with_records`), but write those fields as empty.
+    /// Converts a message to the JSON that Kafka's JSON converters use. Those converters read the
+    /// content of `records` fields but write them as empty, so `with_records` selects whether the
+    /// content is included.
     pub(crate) fn json(self, value: &Struct, with_records: bool) -> Json {
         self.struct_json(&self.message.fields, value, with_records)
     }
@@ -314,7 +316,7 @@ fn random_bytes(random: &mut Seeded, length_max: usize) -> Vec<u8> {
     (0..random.below(length_max + 1)).map(|_| random.next().to_be_bytes()[0]).collect()
 }
 
-/// An unsigned variable-length integer.
+/// Appends `value` to `out` as an unsigned varint.
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: usize) {
     while value >= 0x80 {
         out.push(u8::try_from(value & 0x7f).expect("seven bits") | 0x80);

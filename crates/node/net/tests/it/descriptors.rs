@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The process's open file limit. One eighth is reserved.
+/// The process's open file limit in these tests. The server reserves one eighth of it for uses
+/// other than connections.
 const MAX: usize = 64;
 
 /// Descriptor numbers in use. The lowest free one is assigned next.

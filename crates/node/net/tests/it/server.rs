@@ -67,12 +67,13 @@ pub(crate) fn world(limits: Limits) -> World {
     world_in(limits, Env::clone)
 }
 
-/// Like `world`, with the server's environment wrapped by `seen`.
+/// Starts a test server like `world`, but gives the server the environment that `seen` derives from
+/// the default one.
 pub(crate) fn world_in(limits: Limits, seen: impl FnOnce(&Env) -> Env) -> World {
     world_on(limits, |_| {}, seen)
 }
 
-/// Like `world_in`, after running `prepare` on the server's process.
+/// Starts a test server like `world_in`, but first runs `prepare` on the server's process.
 pub(crate) fn world_on(
     limits: Limits,
     prepare: impl FnOnce(&Process),

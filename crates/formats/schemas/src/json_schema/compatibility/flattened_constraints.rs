@@ -7,8 +7,9 @@ use crate::json_schema::check::{is_metaschema, shape_of};
 use crate::json_schema::ref_resolution::Node;
 use std::collections::BTreeSet;
 
-/// JSON Schema keywords that are not compared as a schema's own constraints: they either combine or
-/// refer to other schemas, which are tracked separately, or constrain nothing.
+/// The JSON Schema keywords that the compatibility check skips when it compares a schema's direct
+/// constraints. Some combine or refer to other schemas, and are handled separately. The rest
+/// constrain nothing.
 const NOT_OWN: [&str; 13] = [
     "$ref",
     "allOf",
@@ -28,17 +29,20 @@ const NOT_OWN: [&str; 13] = [
 /// A JSON Schema flattened into a list of constraints that a value must all satisfy.
 #[derive(Clone, Default)]
 pub(super) struct Conjunction<'a> {
-    /// The schemas whose direct keywords, as opposed to references and combinators, a value must
-    /// satisfy.
+    /// The JSON subschemas whose direct keywords a value must satisfy. Their references and
+    /// combining keywords, such as `anyOf`, are tracked separately.
     pub(super) own: Vec<Node<'a>>,
     pub(super) is_false: bool,
-    /// `anyOf` and `oneOf`, each with its alternatives.
+    /// The alternatives of each `anyOf` and `oneOf` keyword that a value must satisfy, one list per
+    /// keyword.
     pub(super) sums: Vec<Vec<Node<'a>>>,
     pub(super) nots: Vec<Node<'a>>,
     pub(super) conditions: Vec<Node<'a>>,
-    /// Restricts the comparison to these types, when types are checked one at a time.
+    /// The JSON types to which the compatibility check is restricted while it checks one type at a
+    /// time. `None` means no restriction.
     pub(super) only: Option<Types>,
-    /// Every schema that was added, directly or through a reference.
+    /// Every JSON subschema that was merged into this list of constraints, directly or through a
+    /// reference.
     pub(super) parts: Vec<Node<'a>>,
     pub(super) seen: BTreeSet<usize>,
 }
@@ -50,7 +54,8 @@ impl<'a> Conjunction<'a> {
         parts
     }
 
-    /// Adds a schema and those that it includes. A chain of references can be too long for recursion.
+    /// Adds the constraints of the JSON Schema `node` and of all schemas that it includes. It does
+    /// not recurse, because a chain of references can be too long for the stack.
     fn add(&mut self, node: Node<'a>) {
         let mut pending = vec![node];
         while let Some(node) = pending.pop() {
@@ -116,7 +121,8 @@ impl<'a> Conjunction<'a> {
         parts
     }
 
-    /// Identifies the conjunction by the addresses of its parts.
+    /// Returns a cache key for this set of JSON Schema constraints, built from the memory addresses
+    /// of its subschemas.
     pub(super) fn key(&self) -> Vec<usize> {
         let mut key = vec![usize::from(self.is_false), self.only.map_or(0, |only| only.0.into())];
         let sums: Vec<Node<'a>> = self.sums.iter().filter_map(|sum| sum.first().copied()).collect();
@@ -132,7 +138,8 @@ impl<'a> Conjunction<'a> {
         self.own.iter().fold(first, |types, node| Types(types.0 & Types::of(*node).0))
     }
 
-    /// The allowed values, if they form a small finite set.
+    /// Returns all JSON values that satisfy these schema constraints, if they form a small finite
+    /// set.
     pub(super) fn values(&self, validators: &mut Validators) -> Option<Vec<Json>> {
         let listed = self.own.iter().find_map(|node| node.listed_values()).map(<[Json]>::to_vec);
         let types = self.types();

@@ -5,7 +5,8 @@ use crate::compatibility::{Incompatibility, Rule};
 use crate::json::Json;
 use crate::json_schema::ref_resolution::Node;
 
-/// Compares a pair of minimum and maximum count keywords, such as `minItems` and `maxItems`.
+/// Checks two versions of a JSON Schema for incompatible changes to a pair of count limits, such as
+/// `minItems` and `maxItems`.
 pub(super) fn counts(
     old: &Conjunction<'_>,
     new: Node<'_>,
@@ -31,7 +32,8 @@ pub(super) fn counts(
     found
 }
 
-/// Compares numeric bounds and `multipleOf`.
+/// Checks two versions of a JSON Schema for incompatible changes to numeric bounds and
+/// `multipleOf`.
 pub(super) fn numbers(
     old: &Conjunction<'_>,
     new: Node<'_>,

@@ -53,7 +53,8 @@ impl Comparison {
         found
     }
 
-    /// Compares the schemas for additional and pattern properties.
+    /// Checks two versions of a JSON Schema for incompatible changes to `additionalProperties` and
+    /// `patternProperties`.
     fn compare_others(
         &mut self,
         old: &Conjunction<'_>,
@@ -190,7 +191,8 @@ fn names(value: Option<&Json>) -> impl Iterator<Item = &str> {
     value.and_then(Json::as_array).into_iter().flatten().filter_map(Json::as_str)
 }
 
-/// The schema for undeclared properties.
+/// Returns the subschema that `node` applies to undeclared properties: its `additionalProperties`,
+/// or else its `unevaluatedProperties`.
 fn rest_of<'a>(node: Node<'a>) -> Option<Node<'a>> {
     node.schema("additionalProperties").or_else(|| node.schema("unevaluatedProperties"))
 }
@@ -214,7 +216,8 @@ fn schemas_of<'a>(node: Node<'a>, name: &str, validators: &mut Validators) -> Ve
     schemas
 }
 
-/// Whether a `$ref` target or combined subschema declares property `name`.
+/// Whether the JSON Schema `node` declares the property `name` indirectly, in a `$ref` target or
+/// under a combining keyword such as `allOf`.
 fn is_declared_in_subschema(node: Node<'_>, name: &str) -> bool {
     let mut seen = BTreeSet::new();
     let mut pending = vec![node];

@@ -21,7 +21,8 @@ impl Validators {
         compiled.as_ref().is_some_and(|compiled| compiled.accepts(value))
     }
 
-    /// Whether `pattern` may match the property `name`. One that does not compile may match any.
+    /// Whether the regular expression `pattern` may match the property name `name`. Returns `true`
+    /// if the pattern does not compile.
     pub(super) fn matches(&mut self, pattern: &str, name: &str) -> bool {
         let compile = || CompiledSchema::of_pattern(&portable_pattern(pattern)).ok();
         let compiled = self.by_pattern.entry(pattern.to_owned()).or_insert_with(compile);
