@@ -52,7 +52,7 @@ fn partition() -> TopicPartition {
     TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0))
 }
 
-/// A batch of records of 100 bytes.
+/// Builds a record batch with `records` records of 100 bytes each.
 fn batch(records: usize, compression: Compression) -> Bytes {
     let mut builder = BatchBuilder::new(compression);
     let mut state = 88_172_645_463_325_252_u64;
@@ -211,8 +211,8 @@ fn encode(response: &Response, version: i16) -> Encoded {
     out.finish()
 }
 
-/// Encodes a response once beforehand, so that the allocator's first page of each size class is not
-/// counted.
+/// Encodes `response` once before the measurement and returns it. This keeps the allocator's setup
+/// of its first page for each size class out of the instruction count.
 fn warm(response: Response, version: i16) -> Response {
     drop(black_box(encode(&response, version)));
     response

@@ -33,8 +33,9 @@ impl Timeline {
         Ok(Self { times_us: times.iter().map(|time| u32::from_le_bytes(*time)).collect(), mark_us })
     }
 
-    /// The longest gap between acks that ended after the injected cluster event, and the longest
-    /// gap before that event, in seconds. `None` if no ack followed the event.
+    /// Returns two gaps between consecutive acks, in seconds: the longest that ended after the
+    /// injected cluster event, and the longest before that event. `None` if no ack followed the
+    /// event.
     pub(crate) fn gaps(&self) -> Option<(f64, f64)> {
         let (mut after, mut before) = (None, 0);
         for pair in self.times_us.windows(2) {

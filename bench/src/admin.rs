@@ -25,7 +25,7 @@ pub(crate) struct Admin {
     stream: TcpStream,
 }
 
-/// Big-endian bytes of a request.
+/// The body of a Kafka request that is being encoded, in big-endian byte order.
 #[derive(Default)]
 struct Body(Vec<u8>);
 
@@ -53,7 +53,7 @@ impl Body {
     }
 }
 
-/// A cursor over a response.
+/// A cursor that decodes the fields of a Kafka response in order.
 struct ResponseReader {
     bytes: Vec<u8>,
     at: usize,

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_mins(2);
 /// The interval between polls while waiting for the cluster's state to change.
 const STEP: Duration = Duration::from_millis(2);
 
-/// One or more nodes, with IDs starting at 1.
+/// A Kafka or Keld cluster under benchmark. It has one or more nodes, with IDs starting at 1.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Server>,
@@ -57,7 +57,7 @@ impl Cluster {
         self.wait_until_formed()
     }
 
-    /// Starts every stopped node, without waiting.
+    /// Starts the process of every stopped node, without waiting for the nodes to respond.
     pub(crate) fn spawn(&mut self) -> anyhow::Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
             node.spawn()?;
@@ -140,7 +140,7 @@ impl Cluster {
         if self.replicas() == 1 { &[] } else { &[("min.insync.replicas", "2")] }
     }
 
-    /// A connection to a running node.
+    /// Opens a client connection to one of the cluster's running nodes.
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
         let node = self.running().next().context("no node is running")?;
         Client::connect(node.address())

@@ -9,7 +9,7 @@ use anyhow::ensure;
 use crate::node_identity::NodeIdentity;
 use crate::system_under_test::{Program, Subject};
 
-/// The paths of the built and downloaded programs.
+/// The paths of the programs that the benchmarks run, such as Keld, Kafka and the load clients.
 #[derive(Clone, Debug)]
 pub(crate) struct Tools {
     /// The release binary of Keld.
@@ -40,7 +40,8 @@ const JVM: [&str; 7] = [
 ];
 
 impl Tools {
-    /// The directory with a loopback certificate, generated on first use.
+    /// Returns the directory that holds a TLS certificate for the loopback address. The certificate
+    /// is generated on first use.
     pub(crate) fn certificates(&self) -> anyhow::Result<PathBuf> {
         let folder = self.scratch.join("certificates");
         if !folder.join("node.pem").exists() {
@@ -75,7 +76,7 @@ impl Tools {
         Some(command)
     }
 
-    /// The command that starts a server.
+    /// Builds the command that starts a broker process for the benchmarks.
     pub(crate) fn serve(
         &self,
         program: Program,
@@ -104,14 +105,15 @@ impl Tools {
         })
     }
 
-    /// A JVM command with Kafka's jars. The caller adds the main class.
+    /// Builds a `java` command with Kafka's jars on the class path. The caller adds the main class.
     pub(crate) fn java(&self, options: &[&str]) -> Command {
         let mut command = Command::new("java");
         command.args(options).arg("-cp").arg(format!("{}/*", self.kafka.display()));
         command
     }
 
-    /// MirrorMaker 2 with the options of Kafka's own script. The caller adds its config file.
+    /// Builds the command that runs MirrorMaker 2 with the options of Kafka's own script. The
+    /// caller adds the config file.
     pub(crate) fn mirror_maker(&self) -> anyhow::Result<Command> {
         let jars = self.kafka.with_file_name("kafka-connectors");
         let is_there = jars.join("connect-mirror-4.3.1.jar").is_file();
@@ -124,7 +126,8 @@ impl Tools {
         Ok(command)
     }
 
-    /// A standalone Kafka Connect worker with Debezium. The caller adds its two config files.
+    /// Builds the command that runs a standalone Kafka Connect worker with Debezium. The caller
+    /// adds the two config files.
     pub(crate) fn debezium(&self) -> anyhow::Result<Command> {
         let [worker, connector] =
             ["kafka-connectors", "debezium"].map(|name| self.kafka.with_file_name(name));
@@ -142,7 +145,7 @@ impl Tools {
         Ok(command)
     }
 
-    /// A command that runs a subcommand of this program.
+    /// Builds a command that runs the subcommand `verb` of this benchmark executable.
     pub(crate) fn own(&self, verb: &str) -> anyhow::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(verb);
@@ -177,7 +180,8 @@ impl Tools {
         Ok(command)
     }
 
-    /// The librdkafka client: `mode` is `produce`, `consume`, `latency`; its other arguments are in
+    /// Builds the command that runs the librdkafka benchmark client. `mode` selects the workload,
+    /// such as `produce`, `consume` or `latency`. The other arguments are defined in
     /// `bench/client/src/main.rs`.
     pub(crate) fn client(&self, mode: &str, address: SocketAddr, topic: &str) -> Command {
         let mut command = Command::new(&self.librdkafka);

@@ -43,8 +43,8 @@ impl Estimates {
         Self { plan, known: known.collect() }
     }
 
-    /// The estimated duration of one run in seconds: the median of earlier runs, or else the case's
-    /// own estimate.
+    /// The estimated duration of one benchmark run in seconds. It is the median of earlier runs, or
+    /// the estimate declared in `case` if there are none.
     pub(crate) fn of_run(&self, scenario: &str, case: &Case, subject: Subject) -> f64 {
         let key = (scenario.to_owned(), case.name.clone(), subject);
         self.known.get(&key).copied().unwrap_or(case.run_seconds as f64)

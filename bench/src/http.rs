@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-/// The response timeout.
+/// How long the benchmark's HTTP client waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The initial size of a connection's read buffer in bytes. It grows to fit larger responses.
@@ -19,7 +19,7 @@ pub(crate) struct Connection {
     buffer: Vec<u8>,
 }
 
-/// A complete response.
+/// A completely received HTTP response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct HttpResponse<'a> {
     pub(crate) status: u16,
@@ -73,7 +73,7 @@ pub(crate) fn post(path: &str, body: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// A parsed response header.
+/// The parsed status line and headers of an HTTP response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Head {
     status: u16,

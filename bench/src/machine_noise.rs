@@ -7,14 +7,17 @@ use serde_json::{Map, Value, json};
 use crate::command_lines::Tools;
 use crate::procfs::{self, Cpu, Machine};
 
-/// The CPU share of unrelated processes above which a run is invalid.
+/// A benchmark run is invalid if unrelated processes use more than this fraction of the machine's
+/// CPU time.
 const OTHER_CPU_MAX: f64 = 0.05;
 
-/// The CPU share allowed to servers that are not being measured. A JVM is never fully idle, but one
-/// that is still compiling or deleting distorts the result.
+/// A benchmark run is invalid if the servers that are not being measured use more than this
+/// fraction of the machine's CPU time. A JVM is never fully idle, but one that is still compiling
+/// code or deleting files distorts the result.
 const IDLE_MAX: f64 = 0.08;
 
-/// The CPU steal share above which a run is invalid.
+/// A benchmark run is invalid if the hypervisor takes more than this fraction of the machine's CPU
+/// time (CPU steal).
 const STEAL_MAX: f64 = 0.05;
 
 /// Describes the machine and the tool versions, which do not change between the runs of one
@@ -43,7 +46,8 @@ pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     map
 }
 
-/// A program's trimmed output, or an empty string. A missing version must not fail the session.
+/// Runs `program` and returns its trimmed output, or an empty string if it cannot be run. A tool
+/// whose version cannot be queried must not fail the benchmark.
 fn output(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output();
     output.map_or_else(
@@ -77,9 +81,11 @@ impl NoiseMonitor {
         Ok(Self { machine: Machine::now()?, own: Cpu::own()?, before })
     }
 
-    /// Returns the noise metrics since the start, and the reason if the run is invalid. `servers`
-    /// is the CPU time of all running servers and `idle` that of those not being measured. Clients
-    /// have exited and count as this process's own time.
+    /// Ends the monitoring of a benchmark run. Returns metrics of the interference from other
+    /// processes, and the reason if that interference makes the run invalid.
+    ///
+    /// `servers` is the CPU time of all running servers, and `idle` that of the servers not being
+    /// measured. The load clients have exited, so their CPU time counts as this process's own.
     pub(crate) fn end(
         self,
         servers: Cpu,

@@ -25,7 +25,8 @@ pub(crate) struct Measurement {
     /// with an error also has no metrics.
     pub(crate) void: Option<String>,
     pub(crate) figures: Metrics,
-    /// The machine's state: load, steal, other processes' CPU time, memory probe and versions.
+    /// The machine's state during the benchmark run: load average, CPU steal, other processes' CPU
+    /// time, page cache write throughput and tool versions.
     pub(crate) environment: Map<String, Value>,
 }
 
@@ -41,7 +42,7 @@ impl Measurement {
         format!("{FAILED}{text}")
     }
 
-    /// Why the run failed, if it did.
+    /// The error message if this benchmark run failed with an error, or else `None`.
     pub(crate) fn failed(&self) -> Option<&str> {
         self.void.as_deref()?.strip_prefix(FAILED)
     }

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 /// The results of one run, by the keys of [`METRICS`].
 pub(crate) type Metrics = BTreeMap<String, f64>;
 
-/// Whether higher or lower values are better.
+/// Whether higher or lower values of a benchmark metric are better.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Better {
     Higher,
     Lower,
 }
 
-/// The definition of a metric.
+/// The definition of a benchmark metric, such as throughput or latency, and how result tables show
+/// it.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Metric {
     /// The metric's key in [`Metrics`] and in the raw result files.

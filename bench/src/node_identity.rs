@@ -10,13 +10,14 @@ use keld_env::os::free_port;
 
 use crate::system_under_test::Program;
 
-/// The replication factor, if there are enough nodes.
+/// The replication factor of the benchmark's topics, if the cluster has at least this many nodes.
 const REPLICAS: usize = 3;
 
 /// An arbitrary valid cluster ID.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// Kafka's heap size as a single node, and as one of several on the machine.
+/// Kafka's JVM heap size when it runs as a single node. `HEAP_SHARED` applies when several nodes
+/// share the machine.
 const HEAP: &str = "1g";
 const HEAP_SHARED: &str = "512m";
 
@@ -37,7 +38,8 @@ pub(crate) struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// Allocates `nodes` combined broker and controller nodes, with IDs starting at 1.
+    /// Assigns ports and node IDs, starting at 1, for a cluster of `nodes` nodes that are both
+    /// broker and controller.
     pub(crate) fn of_cluster(nodes: usize) -> anyhow::Result<Vec<Self>> {
         let ports = free_ports(2 * nodes)?;
         let ids = 1..=i32::try_from(nodes)?;
@@ -59,7 +61,8 @@ impl NodeIdentity {
         Ok(ids.zip(&ports).zip(ports.iter().skip(nodes)).map(identity).collect())
     }
 
-    /// Allocates a broker-only node that joins this cluster later.
+    /// Creates the identity and port of a broker-only node `id`, which joins this node's cluster
+    /// later.
     pub(crate) fn new_broker(&self, id: i32) -> anyhow::Result<Self> {
         let port = free_port()?;
         Ok(Self { id, port, controller_port: None, protected: None, ..self.clone() })
@@ -71,14 +74,15 @@ impl NodeIdentity {
         Ok(())
     }
 
-    /// The TLS address and the CA certificate to trust.
+    /// The address of the node's TLS listener and the path of the CA certificate that clients must
+    /// trust. `None` without a TLS listener.
     pub(crate) fn protected(&self) -> Option<(SocketAddr, PathBuf)> {
         let (port, certificates) = self.protected.as_ref()?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
         Some((address, certificates.join("ca.pem")))
     }
 
-    /// Allocates a single node with a different cluster ID.
+    /// Creates the identity of a single node that forms a second cluster, with its own cluster ID.
     pub(crate) fn of_another_cluster() -> anyhow::Result<Self> {
         let identity = Self::of_cluster(1)?.pop().context("one node was requested")?;
         Ok(Self { cluster_id: "b3RoZXItb3RoZXItb3RoZQ", ..identity })

@@ -15,8 +15,9 @@ use anyhow::{Context, ensure};
 use rustix::fs::MemfdFlags;
 use rustix::net::{RecvFlags, SendFlags};
 
-/// The supported APIs with their minimum and maximum versions, all non-flexible. librdkafka uses
-/// the current record format only if the broker also advertises Fetch.
+/// The Kafka APIs that the null broker (a stub that discards records) supports, each with its
+/// minimum and maximum version. None of these versions is flexible. librdkafka uses the current
+/// record format only if the broker also advertises Fetch.
 const APIS: [(i16, i16, i16); 6] = [
     (PRODUCE, 3, 8),
     (FETCH, 4, 11),
@@ -44,7 +45,8 @@ const PARTITIONS: i32 = 1;
 /// MB.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 
-/// Read sizes: `SMALL` for many small requests, `HEAD` for the header of a large one.
+/// The bytes per socket read while many small requests arrive. `HEAD` is the read size for the
+/// header of a large request.
 const SMALL: usize = 256 << 10;
 const HEAD: usize = 4 << 10;
 
@@ -57,7 +59,7 @@ const LARGE: usize = 16 << 10;
 const BATCH_RECORDS: usize = 63;
 const BATCHES_MAX: usize = 256;
 
-/// State shared by all connections.
+/// The state that all client connections of the null broker (a stub that discards records) share.
 struct Shared {
     address: SocketAddr,
     /// The partition count of each topic, by topic name.

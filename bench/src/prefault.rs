@@ -31,7 +31,8 @@ const RECYCLED_GB_S: f64 = 1.0;
 /// The maximum number of timed page cache writes that check whether memory is pre-faulted.
 const ATTEMPTS: usize = 3;
 
-/// Memory reserved beyond a run's declared page cache use, for the programs' heaps.
+/// The bytes of memory that are pre-faulted for the programs' heaps, in addition to the page cache
+/// that a benchmark run declares it needs.
 const MARGIN: u64 = 3 << 29;
 
 /// Keeps pre-faulted memory resident by holding one page of each 2 MiB block. Linux returns only
@@ -88,7 +89,8 @@ impl MemoryReserve {
     }
 }
 
-/// Reserves memory for another program. Prints `ready` and exits when standard input closes.
+/// Pre-faults `bytes` of memory and keeps it resident for another program to use. Prints `ready`,
+/// and returns when standard input closes.
 pub(crate) fn hold(bytes: u64) -> anyhow::Result<()> {
     let mut reserve = MemoryReserve::default();
     reserve.keep(bytes + MARGIN)?;

@@ -80,7 +80,7 @@ fn parse_stat(text: &str) -> Option<Stat> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) resident: u64,
-    /// The peak resident size.
+    /// The process's peak resident memory, in bytes.
     pub(crate) peak: u64,
 }
 
@@ -103,7 +103,7 @@ fn kilobytes(text: &str, name: &str) -> anyhow::Result<u64> {
 pub(crate) struct Footprint {
     pub(crate) memory: Memory,
     pub(crate) threads: usize,
-    /// Open files and connections.
+    /// The number of open file descriptors, including sockets.
     pub(crate) descriptors: usize,
 }
 
@@ -135,7 +135,8 @@ impl Add for Footprint {
 /// The machine's CPU time in seconds, summed over all cores.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct Machine {
-    /// User, nice and system time, without interrupts.
+    /// The machine's CPU time in user, nice and system mode, in seconds. Interrupt handling is
+    /// excluded.
     pub(crate) busy: f64,
     pub(crate) interrupts: f64,
     /// CPU steal: time taken by the hypervisor.

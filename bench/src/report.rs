@@ -31,7 +31,7 @@ const PUBLISHED: &str = "docs/benchmarks/data";
 const BLOCK_START: &str = "<!-- bench: ";
 const BLOCK_END: &str = "<!-- /bench -->\n";
 
-/// The results of one scenario.
+/// The measured results of one benchmark scenario, prepared for the report.
 pub(crate) struct ScenarioResult {
     scenario: Scenario,
     cases: Vec<CaseResult>,
@@ -54,7 +54,8 @@ pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lists the goals of these scenarios and whether the results in `directory` meet them.
+/// Lists the performance goals of `scenarios`, and whether the raw results in `directory` meet each
+/// of them.
 pub(crate) fn goals(directory: &Path, scenarios: &[Scenario]) -> anyhow::Result<String> {
     let mut text = String::new();
     for result in results(directory)? {

@@ -19,17 +19,18 @@ use crate::summary;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
-/// Maximum number of attempts to get a valid run.
+/// The maximum number of attempts at a benchmark run whose results are invalid, for example because
+/// other processes interfered.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// Maximum number of attempts for a run that fails.
+/// The maximum number of attempts at a benchmark run that fails with an error.
 const FAILURES_MAX: u32 = 2;
 
 /// Further rounds are skipped once the projected time exceeds the budget by this factor.
 const BUDGET_OVERRUN_MAX: f64 = 1.05;
 
-/// Once runs estimated at this many seconds have finished, the estimate of the remaining time is
-/// scaled by the ratio of actual to estimated time.
+/// The amount of finished benchmark work, in estimated seconds, after which the time estimates are
+/// calibrated. From then on, the remaining time is scaled by the ratio of actual to estimated time.
 const CALIBRATION_SECONDS: f64 = 120.0;
 
 /// Runs the benchmark scenarios of one invocation, retries invalid runs and records the results.
@@ -132,20 +133,23 @@ impl Runner {
         }
     }
 
-    /// Whether the projected total exceeds the time budget times `factor`.
+    /// Whether the projected total duration of the benchmarks exceeds the time budget multiplied by
+    /// `factor`.
     fn is_late(&self, factor: f64) -> bool {
         let most = self.plan.within.map_or(f64::MAX, |minutes| f64::from(minutes) * 60.0);
         self.began.elapsed().as_secs_f64() + self.seconds_left() > most * factor
     }
 
-    /// The remaining seconds, corrected by the accuracy of the estimates so far.
+    /// The estimated seconds until all benchmark runs finish, corrected by how accurate the
+    /// estimates have been so far.
     fn seconds_left(&self) -> f64 {
         let (done, took) = (self.planned - self.left, self.began.elapsed().as_secs_f64());
         let factor = if done > CALIBRATION_SECONDS { (took / done).clamp(0.5, 2.0) } else { 1.0 };
         self.left * factor
     }
 
-    /// Retries until a run is valid or attempts run out, and returns the last attempt.
+    /// Measures one system under test, and retries until the run is valid or the attempts are used
+    /// up. Returns the last attempt.
     fn run_subject(
         &mut self,
         scenario: &Scenario,
@@ -247,7 +251,8 @@ impl Runner {
     }
 }
 
-/// The systems to measure in a round, in order. Even rounds reverse the order of odd ones.
+/// Returns the order in which the systems under test are measured in repetition number `round` of
+/// `case`. Even rounds reverse the order of odd ones.
 pub(crate) fn order(case: &Case, round: u32) -> Vec<Subject> {
     let mut subjects: Vec<Subject> = case
         .subjects

@@ -38,7 +38,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The cases of a scenario that are run.
+    /// Returns the benchmark cases of `scenario` that these options select to run.
     pub(crate) fn cases(self, scenario: &Scenario) -> Vec<Case> {
         let mut cases = (scenario.cases)(self);
         cases.retain(|case| self.only.is_none_or(|text| case.name.contains(text)));
@@ -57,10 +57,12 @@ impl Plan {
     }
 }
 
-/// A group of related cases. Its setup is described above its table in `docs/benchmarks`.
+/// A group of related benchmark cases that share one result table. The text above that table in
+/// `docs/benchmarks` describes the setup.
 #[derive(Clone, Copy)]
 pub(crate) struct Scenario {
-    /// The ID, such as `produce`, which also names the file of raw results.
+    /// The benchmark scenario's ID, such as `produce`. It also names the scenario's file of raw
+    /// results.
     pub(crate) id: &'static str,
     pub(crate) title: &'static str,
     pub(crate) cases: fn(Plan) -> Vec<Case>,
@@ -83,7 +85,8 @@ pub(crate) struct Goal {
     pub(crate) ratio: f64,
 }
 
-/// An absolute target for a metric of the system `ours` in a benchmark case's first comparison.
+/// A performance target that is an absolute value of a metric, as opposed to a ratio. It applies to
+/// the system `ours` in the benchmark case's first comparison.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Limit {
     pub(crate) metric: &'static str,
@@ -97,7 +100,8 @@ pub(crate) type Run = Box<dyn Fn(&mut Testbed, Subject) -> anyhow::Result<Metric
 pub(crate) struct Case {
     /// The case's name, which is unique within its scenario.
     pub(crate) name: String,
-    /// The systems to measure, in the order in which the first round runs them.
+    /// The systems under test that this benchmark case measures, in the order of its first
+    /// repetition.
     pub(crate) subjects: Vec<Subject>,
     /// The systems that are measured only in the first round, such as the null broker, which is not
     /// compared with any other.
@@ -108,18 +112,22 @@ pub(crate) struct Case {
     pub(crate) metrics: &'static [&'static str],
     pub(crate) goals: Vec<Goal>,
     pub(crate) limits: Vec<Limit>,
-    /// The minimum number of rounds, for noisy cases.
+    /// The minimum number of times that this benchmark case is repeated. It is raised for cases
+    /// with noisy results.
     pub(crate) rounds_min: u32,
-    /// The maximum number of rounds, for cases that take minutes.
+    /// The maximum number of times that this benchmark case is repeated. It is lowered for cases
+    /// that take minutes.
     pub(crate) rounds_max: u32,
-    /// The estimated duration of a run, used until there are recorded results.
+    /// The estimated duration of one run of this benchmark case in seconds, used until there are
+    /// recorded results.
     pub(crate) run_seconds: u64,
     /// The number of nodes in each of the long-running clusters that this case shares with other
     /// cases.
     pub(crate) nodes: usize,
     /// Whether the case starts its own servers instead of using the testbed's shared ones.
     pub(crate) own_servers: bool,
-    /// Bytes of page cache that a run fills. That much memory is pre-faulted.
+    /// The bytes of page cache that one run of this benchmark case fills. That much memory is
+    /// pre-faulted before the run.
     pub(crate) memory_bytes: u64,
     pub(crate) run: Run,
 }
@@ -209,13 +217,14 @@ impl Case {
         self
     }
 
-    /// Caps the rounds of a slow case.
+    /// Limits how many times this benchmark case is repeated. Use it for slow cases.
     pub(crate) fn rounds_at_most(mut self, rounds: u32) -> Self {
         self.rounds_max = rounds;
         self
     }
 
-    /// Sets the minimum rounds of a noisy case. Quick mode ignores it.
+    /// Sets how many times this benchmark case is repeated at least. Use it for cases with noisy
+    /// results. Quick (smoke test) mode ignores the minimum.
     pub(crate) fn rounds_at_least(mut self, rounds: u32) -> Self {
         self.rounds_min = rounds;
         self
@@ -244,7 +253,8 @@ impl Case {
         self
     }
 
-    /// Runs each program as a cluster of `nodes` nodes.
+    /// Makes this benchmark case run each server program, such as Keld or Kafka, as a cluster of
+    /// `nodes` nodes.
     pub(crate) fn with_nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self

@@ -36,8 +36,8 @@ pub(crate) use support::BackgroundClient;
 
 use crate::scenario::Scenario;
 
-/// All scenarios: first those that share warm servers, then those that share warm clusters, then
-/// those that start their own.
+/// Returns all benchmark scenarios in execution order. Those that share warmed-up single nodes come
+/// first, then those that share clusters, then those that start their own servers.
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
         produce::SCENARIO,

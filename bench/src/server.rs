@@ -22,7 +22,8 @@ const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff
 /// Timeout for a server's first response, and for its shutdown.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A server with a directory of its own; killed when dropped.
+/// A broker process under benchmark, with its own directory. The process is killed when this value
+/// is dropped.
 #[derive(Debug)]
 pub(crate) struct Server {
     program: Program,
@@ -46,7 +47,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Formats a single node without starting it.
+    /// Formats the storage of a single-node server, without starting it.
     pub(crate) fn prepare(
         program: Program,
         tools: &Tools,
@@ -56,7 +57,7 @@ impl Server {
         Self::prepare_in(identity, program, tools, options)
     }
 
-    /// Formats a cluster node without starting it.
+    /// Formats the storage of one node of a cluster, without starting it.
     pub(crate) fn prepare_in(
         identity: NodeIdentity,
         program: Program,
@@ -92,7 +93,7 @@ impl Server {
         self.first_answer()
     }
 
-    /// Starts the process without waiting.
+    /// Starts the server's process, without waiting for it to respond.
     pub(crate) fn spawn(&mut self) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.program.name());
         let mut command =
@@ -124,7 +125,7 @@ impl Server {
         self.started
     }
 
-    /// Sends SIGTERM and returns the shutdown time.
+    /// Sends SIGTERM to the server and returns how long it took to shut down.
     pub(crate) fn stop(&mut self) -> anyhow::Result<Duration> {
         let began = now();
         kill_process(self.process()?, Signal::TERM)?;
@@ -227,7 +228,8 @@ impl Drop for Server {
     }
 }
 
-/// One ApiVersions request on a connection of its own.
+/// Checks that the broker at `address` responds, by sending one ApiVersions request on a new
+/// connection.
 fn ask(address: SocketAddr) -> anyhow::Result<()> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;

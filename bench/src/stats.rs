@@ -88,7 +88,8 @@ impl Ratio {
     }
 }
 
-/// Marsaglia's xorshift: good enough to draw indices, the same on every machine.
+/// A pseudorandom number generator (Marsaglia's xorshift). It is good enough for resampling, and
+/// yields the same sequence on every machine.
 #[derive(Debug)]
 struct Random(u64);
 
@@ -100,7 +101,7 @@ impl Random {
         self.0
     }
 
-    /// A number below `bound`, which must be much smaller than 2^32.
+    /// Returns a random number below `bound`, which must be much smaller than 2^32.
     fn below(&mut self, bound: usize) -> usize {
         let drawn = (self.next() >> 32) as usize;
         drawn % bound.max(1)

@@ -28,7 +28,7 @@ const FILES: [usize; 7] = [1, 8, 32, 64, 128, 512, 2000];
 /// the minimum number of repetitions.
 const TIME: Duration = Duration::from_secs(2);
 const ROUNDS_MIN: usize = 5;
-/// The write-ahead file wraps around at this size.
+/// The size in bytes at which the simulated write-ahead log file wraps around to its start.
 const WAL_BYTES: u64 = 64 << 20;
 /// The bytes of unsynced data that simulate another process writing to the same volume.
 const NEIGHBOUR_BYTES: usize = 64 << 20;
@@ -39,11 +39,14 @@ enum Method {
     EachFile(usize),
     /// Syncs all files with one `syncfs` call on their volume.
     Volume,
-    /// `syncfs` while other files of the volume have dirty data.
+    /// Syncs all files with one `syncfs` call, while unrelated files on the same volume also have
+    /// unsynced data.
     VolumeBesideOthers,
-    /// Copy all appends to one growing write-ahead file and `fdatasync` it.
+    /// Makes the appends to all files durable by copying them to one growing write-ahead log and
+    /// calling `fdatasync` on it.
     WalGrowing,
-    /// Like `WalGrowing`, but overwrite a preallocated file.
+    /// Makes the appends to all files durable by copying them to one preallocated write-ahead log,
+    /// which is overwritten instead of growing, and calling `fdatasync` on it.
     WalOverwriting,
 }
 
@@ -76,7 +79,8 @@ struct Pool {
 }
 
 impl Pool {
-    /// Thread `n` syncs the files whose index is `n` modulo `threads`.
+    /// Starts a pool of `threads` threads that sync files. Thread `n` syncs the files whose index
+    /// modulo `threads` is `n`.
     fn start(threads: usize) -> Self {
         let (finished, done) = sync_channel(threads);
         let work = (0..threads)

@@ -49,11 +49,12 @@ pub(crate) enum Subject {
     NullBroker,
     /// `keld.durability=fsync`, Keld's default: acks=all after the records are on stable storage.
     KeldFsync,
-    /// `keld.durability=replicated`: what Kafka does by default.
+    /// Keld with `keld.durability=replicated`, which acknowledges records without an fsync, as
+    /// Kafka does by default.
     KeldReplicated,
     /// Keld with `keld.durability=memory`, its weakest durability level.
     KeldMemory,
-    /// `keld.durability=replicated`, with ACL checks and quota accounting.
+    /// Keld with `keld.durability=replicated`, and with ACL checks and quota accounting enabled.
     KeldGuarded,
     /// Kafka's defaults: no fsync before an ack.
     Kafka,
@@ -90,7 +91,7 @@ impl Subject {
         Self::Rsyslog,
     ];
 
-    /// The column heading in result tables.
+    /// The column heading for this system under test in result tables.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::NullBroker => "Null broker",
@@ -109,7 +110,7 @@ impl Subject {
         }
     }
 
-    /// The name in the raw results and in plots.
+    /// The name of this system under test in the raw results and in plots.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::NullBroker => "ceiling",

@@ -260,7 +260,8 @@ impl Testbed {
         Ok(())
     }
 
-    /// The CPU time since the run began, of all shared servers and of those not being measured.
+    /// Returns two CPU times since the benchmark run began: that of all shared servers, and that of
+    /// the shared servers that do not run `subject`.
     pub(crate) fn end_run(&mut self, subject: Subject) -> anyhow::Result<(Cpu, Cpu)> {
         let (mut all, mut idle) = (Cpu::default(), Cpu::default());
         for (program, server) in &self.servers {
@@ -305,7 +306,8 @@ fn holds(server: &Server, topic: &str) -> anyhow::Result<bool> {
     Ok(entries.flatten().any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix)))
 }
 
-/// Waits until `cpu` grows no faster than an idle server's, for at most `most`.
+/// Waits until a server is idle, but no longer than `most`. `cpu` returns the server's CPU time so
+/// far.
 fn rest(most: Duration, cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result<()> {
     let began = now();
     while began.elapsed() < most {

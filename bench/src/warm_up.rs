@@ -10,8 +10,8 @@ use crate::server::now;
 use crate::system_under_test::Program;
 use crate::testbed::run_client;
 
-/// How long Kafka is warmed up before measurements, for its JIT compiler. The other server programs
-/// have no JIT.
+/// How long Kafka is warmed up before measurements, so that its JIT compiler can finish. The other
+/// server programs have no JIT.
 const KAFKA: Duration = Duration::from_secs(32);
 const KAFKA_QUICK: Duration = Duration::from_secs(6);
 

@@ -5,7 +5,8 @@ use anyhow::{bail, ensure};
 use crate::cargo::{self, cargo};
 use crate::{codegen, docs, imports, layers, licenses, lint, tidy};
 
-/// Runs all steps, even after a failure, so that one run reports every problem.
+/// Runs every step of `cargo xtask check`. It continues after a failed step, so that one run
+/// reports every problem.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     if !arguments.is_empty() {
         bail!("check takes no arguments, not {arguments:?}");

@@ -23,7 +23,8 @@ const SCHEMAS: &str = "crates/formats/wire/schemas";
 const SOURCE: &str = "crates/formats/wire/src";
 const HEADER: &str = "// Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.\n";
 
-/// Messages by module (`messages`, `metadata_records`, ...) in order of their names.
+/// Kafka message schemas, grouped by the generated module (such as `messages` or
+/// `metadata_records`) and sorted by name.
 type Groups = BTreeMap<String, Vec<Message>>;
 
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// The number of random inputs that each fuzz test tries per seed.
 const CASES: &str = "100000";
 
-/// Each package with its test filter.
+/// The fuzz tests to run, as pairs of a Cargo package and a test name filter.
 const TESTS: [[&str; 2]; 2] = [["keld-wire", "hostile::"], ["keld-testkit", "fuzz::"]];
 
 /// Packages to optimize for fuzzing. The normal test build leaves them unoptimized.
@@ -84,7 +84,8 @@ fn cpu_seconds() -> Option<u64> {
     seconds_of_children(&fs::read_to_string("/proc/self/stat").ok()?)
 }
 
-/// Sums fields 16 and 17, `cutime` and `cstime`. Field 2, the process name, may contain any
+/// Returns the CPU seconds of finished child processes from the text of `/proc/self/stat`, by
+/// adding fields 16 and 17 (`cutime` and `cstime`). Field 2, the process name, may contain any
 /// character.
 fn seconds_of_children(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(13);
@@ -92,7 +93,8 @@ fn seconds_of_children(stat: &str) -> Option<u64> {
     Some((ticks()? + ticks()?) / TICKS_PER_SECOND)
 }
 
-/// Parses the duration in minutes and the first seed.
+/// Parses the arguments of `cargo xtask fuzz` into the duration in minutes and the first random
+/// seed.
 fn parsed(arguments: &[String]) -> Result<(u64, u64)> {
     let (mut minutes, mut seed) = (1, 1);
     let mut words = arguments.iter();

@@ -72,7 +72,8 @@ fn count() -> Result<Counts> {
     Ok(counts)
 }
 
-/// Builds the guard benchmark with the `bench` profile and returns its path.
+/// Builds the instruction-count benchmark in `bench/guard` with the `bench` profile, and returns
+/// the executable's path.
 fn build() -> Result<PathBuf> {
     let mut cargo = crate::cargo::command();
     cargo.args(["bench", "--quiet", "--package", "keld-guard", "--bench", "guard", "--no-run"]);
@@ -105,7 +106,7 @@ fn count_of(program: &Path, name: &str) -> Result<u64> {
     count.with_context(|| format!("Callgrind counted no instructions for {name}"))
 }
 
-/// Parses the total from a Callgrind output file.
+/// Parses the total instruction count from the text of a Callgrind output file.
 fn total(text: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix("totals: "))?.trim().parse().ok()
 }
@@ -136,7 +137,8 @@ fn write(toolchain: &str, counts: &Counts) -> String {
     text
 }
 
-/// Parses the toolchain and counts from the baseline file.
+/// Parses the stored baseline file into the toolchain it was recorded with and the instruction
+/// counts.
 fn read(text: &str) -> Result<(String, Counts)> {
     let mut toolchain = String::new();
     let mut counts = Counts::new();
@@ -152,7 +154,8 @@ fn read(text: &str) -> Result<(String, Counts)> {
     Ok((toolchain, counts))
 }
 
-/// Returns a comparison table and the list of failures.
+/// Compares instruction counts with their baseline. Returns a table of the changes, and one message
+/// for each operation that grew too much or is missing on either side.
 fn compare(baseline: &Counts, counts: &Counts) -> (String, Vec<String>) {
     let mut table = String::new();
     let mut failures = Vec::new();

@@ -15,10 +15,10 @@ use serde_json::Value;
 
 use crate::schema::{Field, Message, Shared, Type, Versions};
 
-/// The release whose schemas are imported when no jar is named.
+/// The Kafka release whose message schemas are imported if the command line names no jar.
 const RELEASE: &str = "4.4.0";
 
-/// The Kafka modules that contain schemas.
+/// The Kafka modules whose jars contain JSON message schemas.
 const MODULES: [&str; 7] = [
     "kafka-clients",
     "kafka-metadata",
@@ -186,7 +186,8 @@ fn field(json: &Value) -> anyhow::Result<Field> {
     })
 }
 
-/// Whether a default equals the type's implicit default.
+/// Whether `default`, a field's default value in a Kafka schema, equals the implicit default of the
+/// type `kind`.
 fn is_usual(kind: &Type, default: &str) -> bool {
     match kind {
         Type::Bool => default == "false",

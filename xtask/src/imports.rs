@@ -15,7 +15,8 @@ use std::sync::LazyLock;
 use anyhow::{Context, ensure};
 use regex::Regex;
 
-/// Crates in which even a cycle between a file and its submodules is an error.
+/// The crates in which the import check rejects even a dependency cycle between a module and its
+/// own submodules.
 const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 
 /// Accepted import cycles: the crate, the modules and the reason.
@@ -25,9 +26,9 @@ const KNOWN: [(&str, &[&str], &str); 1] = [(
     "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
-/// The broker's top-level modules in dependency order, each with its submodules in dependency
-/// order. A module's own file ranks after its submodules. A module with no listed submodules is
-/// ranked as a whole.
+/// The required dependency order of the broker crate's top-level modules, each with the order of
+/// its submodules. A module's own file comes after its submodules. A module with no listed
+/// submodules has one position for all its files.
 const BROKER: [(&str, &[&str]); 12] = [
     (
         "common",
@@ -58,7 +59,7 @@ const BROKER: [(&str, &[&str]); 12] = [
 /// share the position of the `node` module.
 const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observe.rs"];
 
-/// A module path. The crate root is empty.
+/// The path of a Rust module as a list of names. The list is empty for the crate root.
 type Module = Vec<String>;
 
 /// Each module with the modules that it references.
@@ -131,7 +132,8 @@ fn without_tests(code: &str) -> String {
     kept
 }
 
-/// The paths that a module's code mentions, unresolved.
+/// Extracts the Rust paths, such as `crate::a::b`, that `code` mentions. The paths are returned as
+/// written, not resolved.
 fn paths(code: &str) -> Vec<String> {
     static USE: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"\buse\s+([^;]+);").expect("a valid pattern"));
@@ -204,9 +206,12 @@ fn target(from: &Module, path: &str, files: &BTreeMap<Module, String>) -> Option
     Some(at)
 }
 
-/// Builds a crate's module dependency graph. Unless `is_strict`, a reference between two
-/// directories counts as one between their top-level modules, and references between a module and
-/// its descendants are ignored.
+/// Builds a crate's module dependency graph. With `is_strict`, every reference between two modules
+/// is an edge.
+///
+/// Without `is_strict`, references between a module and its descendants are ignored. Any other
+/// reference links the two sibling modules at which the paths diverge, so one from `a::x` to `b::y`
+/// links `a` to `b`.
 fn graph(files: &BTreeMap<Module, String>, is_strict: bool) -> Graph {
     let mut graph = Graph::new();
     for (from, code) in files {

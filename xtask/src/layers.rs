@@ -69,7 +69,7 @@ const LAYERS: [(&str, u8); 39] = [
 /// The workspace members that are exempt from the dependency layering: build tools and benchmarks.
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
-/// Sans-IO crates, by directory name.
+/// The directory names of the sans-IO crates, which must not perform any I/O themselves.
 pub(crate) const SANS_IO: [&str; 16] = [
     "types",
     "record",
@@ -117,8 +117,8 @@ pub(crate) fn crate_directories() -> anyhow::Result<Vec<PathBuf>> {
     Ok(directories)
 }
 
-/// The directory in `crates/` that contains `path`, such as `runtime`: the component after the last
-/// `crates`.
+/// Returns the name of the directory directly below `crates/` that contains `path`, such as
+/// `runtime`. If `crates` occurs more than once in the path, the last one counts.
 fn group_of(path: &Value) -> Option<&str> {
     path.as_str()?.rsplit_once("crates/")?.1.split('/').next()
 }

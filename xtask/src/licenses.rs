@@ -29,15 +29,16 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The `allow` list of the `[licenses]` section.
+/// Parses the allowed licenses from the config text `rules`: the `allow` list of its `[licenses]`
+/// section.
 fn allowed(rules: &str) -> anyhow::Result<BTreeSet<&str>> {
     let (_, rest) = rules.split_once("\nallow = [").context("deny.toml allows no licences")?;
     let (list, _) = rest.split_once(']').context("the list of licences has no closing bracket")?;
     Ok(list.split('"').skip(1).step_by(2).collect())
 }
 
-/// Evaluates an SPDX expression: one side of each `OR` and both sides of each `AND` must be
-/// allowed.
+/// Whether the `allowed` licenses satisfy an SPDX license expression. One side of each `OR` and
+/// both sides of each `AND` must be allowed.
 fn is_allowed(expression: &str, allowed: &BTreeSet<&str>) -> bool {
     let spaced = expression.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let mut words = spaced.split_whitespace().peekable();

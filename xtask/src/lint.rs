@@ -35,7 +35,8 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
-/// Returns the output of each tool that rejects one of `files`, which are relative to `root`.
+/// Runs the linters on `files`, which are relative to `root`. Returns the output of each linter
+/// that reports a problem.
 fn check(root: &Path, files: &[String]) -> Result<Vec<String>> {
     let mut by_language: BTreeMap<Language, Vec<&str>> = BTreeMap::new();
     for file in files {

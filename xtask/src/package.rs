@@ -35,7 +35,8 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 struct Content<'a> {
     binary: &'a Path,
     version: &'a str,
-    /// Whether to use fast compression. Test binaries are large and their packages are discarded.
+    /// Whether to compress the package with a fast setting. Tests use it, because their binaries
+    /// are large and their packages are discarded.
     is_quick: bool,
 }
 
@@ -104,7 +105,7 @@ pub(crate) fn install_for_test() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Standard output of a command that must succeed.
+/// Runs `command` and returns its standard output. Fails if the command fails.
 fn output(command: &mut Command) -> anyhow::Result<String> {
     let output = command.output().with_context(|| format!("run {command:?}"))?;
     let words = String::from_utf8_lossy(&output.stderr);

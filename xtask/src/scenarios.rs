@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-/// The default test filters.
+/// The test name filters that select the multi-node tests if the command line gives none.
 const DEFAULT: [&str; 5] =
     ["cluster::", "quorum::", "ecosystem::", "security::overload::", "crash_recovery::"];
 
@@ -84,7 +84,7 @@ struct Scenario {
     silence_ms: Option<u64>,
 }
 
-/// Results by scenario name.
+/// The accumulated results of repeated multi-node tests, by test name.
 #[derive(Default)]
 struct Tally(BTreeMap<String, Scenario>);
 

@@ -17,7 +17,7 @@
 
 use std::fmt;
 
-/// A range of versions, both ends included; empty when `max < min`.
+/// An inclusive range of Kafka message versions. It is empty if `max < min`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     /// The lowest version in the range.
@@ -27,12 +27,13 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// No version at all.
+    /// The empty range of message versions.
     pub(crate) const NONE: Self = Self { min: 0, max: -1 };
-    /// Every version.
+    /// The range that contains every message version.
     pub(crate) const ALL: Self = Self { min: 0, max: i16::MAX };
 
-    /// Parses Kafka's notation: `none`, `3`, `3-5`, `3+`.
+    /// Parses a version range in the notation of Kafka's message schemas: `none`, `3`, `3-5` or
+    /// `3+`.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         if text == "none" {
@@ -66,7 +67,7 @@ impl Versions {
         other.is_empty() || (self.min <= other.min && other.max <= self.max)
     }
 
-    /// Iterates over the versions. Only for closed ranges.
+    /// Iterates over the versions in the range, which must have an upper bound.
     pub(crate) fn each(self) -> impl Iterator<Item = i16> {
         self.min..=self.max
     }
@@ -83,7 +84,7 @@ impl fmt::Display for Versions {
     }
 }
 
-/// The type of a field.
+/// The type of a field in a Kafka message schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
     /// The protocol type `bool`: one byte.
@@ -110,7 +111,7 @@ pub(crate) enum Type {
     Bytes,
     /// The protocol type `records`: record batches with a length prefix.
     Records,
-    /// A struct by name.
+    /// A field type that is the struct with this name in the same message schema.
     Struct(String),
     /// An array whose elements have the given type.
     Array(Box<Type>),
@@ -170,14 +171,14 @@ impl fmt::Display for Type {
     }
 }
 
-/// One field of a struct.
+/// One field of a struct in a Kafka message schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Field {
     /// The field's name in Kafka's schema, in upper camel case.
     pub(crate) name: String,
     /// The field's protocol type.
     pub(crate) kind: Type,
-    /// In which versions the field exists.
+    /// The message versions in which the field exists.
     pub(crate) versions: Versions,
     /// The message versions in which the field may be null.
     pub(crate) nullable: Versions,
@@ -185,18 +186,20 @@ pub(crate) struct Field {
     pub(crate) tag: Option<u32>,
     /// The default as written in the schema, if it differs from the type's implicit one.
     pub(crate) default: Option<String>,
-    /// Whether a value is dropped silently in versions that lack the field.
+    /// Whether the field's value is silently dropped when the message is encoded in a version that
+    /// lacks the field.
     pub(crate) ignorable: bool,
     /// Whether the field is part of the key that identifies its struct within an array (`mapKey` in
     /// Kafka's schemas).
     pub(crate) map_key: bool,
-    /// The flexible versions of this field alone, where they differ from the message's.
+    /// The message versions in which this field uses the flexible (compact) encoding, if they
+    /// differ from the message's flexible versions.
     pub(crate) flexible: Option<Versions>,
     /// The fields of this field's struct type, if the schema defines that struct inline.
     pub(crate) fields: Vec<Field>,
 }
 
-/// A struct that several fields share.
+/// A struct that a Kafka message schema defines once, for use as the type of several fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shared {
     /// The struct's name, by which fields refer to it.
@@ -220,11 +223,14 @@ pub(crate) struct Message {
     pub(crate) key: Option<i16>,
     /// The valid versions of the message.
     pub(crate) versions: Versions,
-    /// The flexible versions.
+    /// The versions of the message that use the flexible encoding, with compact lengths and tagged
+    /// fields.
     pub(crate) flexible: Versions,
-    /// The listeners that serve a request.
+    /// The listener types, such as `broker` or `controller`, that serve this message if it is a
+    /// request.
     pub(crate) listeners: Vec<String>,
-    /// Whether the last version is unstable: known, but not advertised.
+    /// Whether the message's latest version is unstable: the broker knows it, but does not
+    /// advertise it.
     pub(crate) unstable: bool,
     /// The message's top-level fields, in schema order.
     pub(crate) fields: Vec<Field>,
@@ -233,7 +239,8 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// The fields of the struct called `name`, shared or defined in place.
+    /// Looks up the fields of the struct called `name` in this message schema. The struct may be
+    /// shared by several fields or defined inline.
     pub(crate) fn struct_fields(&self, name: &str) -> Option<&[Field]> {
         fn search<'a>(fields: &'a [Field], name: &str) -> Option<&'a [Field]> {
             fields.iter().find_map(|field| {

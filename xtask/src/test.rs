@@ -120,7 +120,7 @@ struct Counts {
     names: Vec<String>,
 }
 
-/// Runs these test targets, forwards their output and adds up their results.
+/// Runs the Cargo test targets `targets`, forwards their output and adds their results to `counts`.
 fn tests(
     targets: &[&str],
     arguments: &[String],
@@ -171,7 +171,8 @@ fn tests(
     Ok(())
 }
 
-/// Keeps the set of tests that the harness has reported as slow and that have not ended.
+/// Updates `slow_tests` from one line of test output. The set holds the tests that have been
+/// reported as slow and have not finished.
 fn track_slow_test(slow_tests: &mut BTreeSet<String>, line: &str) {
     let Some(rest) = line.strip_prefix("test ") else { return };
     if let Some((name, _)) = rest.split_once(" has been running for ") {

@@ -18,10 +18,11 @@ use regex::Regex;
 
 use crate::layers::{GROUPS, SANS_IO};
 
-/// The size limit of a file that is not generated.
+/// The maximum size in bytes of a file in the repository, unless it is generated.
 const BYTES_MAX: u64 = 256 * 1024;
 
-/// Path prefixes of generated files and lock files, which may be larger.
+/// The path prefixes of generated files and lock files, which are exempt from the repository's file
+/// size limit.
 const LARGE: [&str; 5] = [
     "Cargo.lock",
     "crates/formats/wire/src/",

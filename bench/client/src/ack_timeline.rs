@@ -50,7 +50,8 @@ fn listen() -> Arc<Signals> {
     told
 }
 
-/// Produces until the run ends, then reads everything back.
+/// Produces at a steady rate and records each ack's time until the benchmark harness ends the run.
+/// Then reads the topic back to check that every record is present.
 pub fn run(job: &Job) -> Result<()> {
     LazyLock::force(&ZERO);
     let producer = job.producer()?;
@@ -105,11 +106,13 @@ fn write_ack_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
         .map_err(|error| format!("{path}: {error}"))
 }
 
-/// How often each record was read, indexed by its number minus 1.
+/// How often each produced record was read back from the topic. The index is the record's sequence
+/// number minus 1.
 struct ReadCounts(Vec<u32>);
 
 impl ReadCounts {
-    /// Reads the whole topic, which must have no other producer.
+    /// Reads the whole topic and counts how often each of the `sent` records occurs. The topic must
+    /// have no other producer.
     fn read(job: &Job, sent: u64) -> Result<Self> {
         let properties = job.consumer_properties(None);
         let consumer = Consumer::assign(&properties, &job.topic, job.partitions, false)?;

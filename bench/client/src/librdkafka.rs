@@ -253,7 +253,8 @@ impl Consumer {
         Ok(Self { handle, queue })
     }
 
-    /// Reads the first `partitions` partitions, from the beginning or from their present ends.
+    /// Creates a consumer that reads the topic's first `partitions` partitions, either from the
+    /// beginning or from their current end offsets.
     pub fn assign(
         properties: &[(String, String)],
         topic: &str,
@@ -321,7 +322,7 @@ impl Consumer {
         Ok(records)
     }
 
-    /// Joins the group named in `properties`.
+    /// Creates a consumer that subscribes to `topic` in the consumer group named in `properties`.
     pub fn subscribe(properties: &[(String, String)], topic: &str) -> Result<Self> {
         let consumer = Self::new(properties)?;
         let topic = string(topic)?;

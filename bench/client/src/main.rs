@@ -216,7 +216,8 @@ impl Poller {
     }
 }
 
-/// Sends all records and waits for their acks. Returns the bytes sent and the elapsed time.
+/// Produces all records of the benchmark job and waits for their acks. Returns the bytes sent and
+/// the elapsed time.
 fn send_all(job: &Job, producer: &Arc<Producer>) -> Result<(u64, Duration)> {
     let values = payload::values(job.size, job.json);
     let mut random = payload::Random::new();
@@ -273,7 +274,8 @@ fn consume(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Consumes `wanted` records. Fails if they stop arriving.
+/// Consumes at least `wanted` records, and returns the numbers of records and value bytes received.
+/// Fails if records stop arriving.
 fn drain(consumer: &Consumer, wanted: u64, mut seen: impl FnMut()) -> Result<(u64, u64)> {
     let (mut records, mut bytes, mut last) = (0, 0, Instant::now());
     while records < wanted {

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 /// The number of distinct record values that are generated for the producer to send.
 pub const COUNT: usize = 4096;
 
-/// Marsaglia's xorshift, the same sequence on every machine.
+/// A pseudorandom number generator (Marsaglia's xorshift) that yields the same sequence on every
+/// machine.
 pub struct Random(u64);
 
 impl Random {

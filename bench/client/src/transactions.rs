@@ -21,7 +21,7 @@ const POLL_EVERY_RECORDS: u64 = 64;
 /// acknowledged, because refilling one slot at a time would produce small batches.
 const QUEUED_RECORDS_MAX: u64 = 12_000;
 
-/// Sends all records and prints the results.
+/// Produces all records of the transaction benchmark and prints the results.
 pub fn run(job: &Job) -> Result<()> {
     let is_transactional = job.every_ms > 0;
     let every = match job.every_ms {

@@ -21,8 +21,8 @@ pub(crate) const SCHEMA: &str = r#"{"type":"record","name":"Visit","namespace":"
 {"name":"ok","type":"boolean"}]}}},
 {"name":"agent","type":"string"}]}"#;
 
-/// The bytes reserved for the last field, which pads the value to its size. The padding's length
-/// prefix must take exactly two bytes.
+/// The minimum bytes that a generated Avro value keeps free for its last field, which pads the
+/// value to the requested size. The padding's length prefix must take exactly two bytes.
 const LEFT_MIN: usize = 100;
 
 /// Builds a batch of `records` Avro values of `size` bytes each, for the schema with registry ID

@@ -16,13 +16,13 @@ use super::requests::{self, Coordinated, NewTopic, Resource};
 use super::responses;
 use crate::server::{now, pause};
 
-/// The response timeout.
+/// How long the client waits for the broker's response to a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Maximum plausible response size.
+/// The largest Kafka response that the client accepts, in bytes.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// A blocking connection.
+/// A blocking Kafka protocol connection to one broker.
 #[derive(Debug)]
 pub(crate) struct Client {
     stream: TcpStream,
@@ -170,7 +170,8 @@ impl Client {
         self.wait_until_all_served(topic, &all, timeout)
     }
 
-    /// Like `wait_until_served`, for the given partitions.
+    /// Waits until the connected broker serves all of the given partitions as their leader, without
+    /// writing to them.
     pub(crate) fn wait_until_all_served(
         &mut self,
         topic: &str,
@@ -297,7 +298,7 @@ impl RequestError {
         Self { count: refused.count(), first }
     }
 
-    /// Fails if there was any error.
+    /// Returns an error if the response reported one for any topic.
     pub(crate) fn none(self) -> anyhow::Result<()> {
         match self.count {
             0 => Ok(()),
@@ -318,8 +319,9 @@ pub(crate) struct FirstAck {
     pub(crate) acknowledged: Duration,
 }
 
-/// Retries until partition 0 of `topic` acknowledges a 100-byte record. The topic is auto-created
-/// if the node allows it. Times are measured from `began`.
+/// Retries until partition 0 of `topic` acknowledges a 100-byte record. Returns the times from
+/// `began` until the node accepted a connection, reported a leader and sent the ack. The topic is
+/// auto-created if the node allows it.
 pub(crate) fn first_acknowledged(
     address: SocketAddr,
     topic: &str,

@@ -12,7 +12,8 @@ use super::requests::{METADATA_VERSION, text};
 const DESCRIBE_QUORUM_VERSION: i16 = 0;
 
 impl Client {
-    /// A topic's partitions according to this node. Empty if it does not know the topic.
+    /// Requests the partition metadata of `topic` from the connected node. The result is empty if
+    /// the node does not know the topic.
     fn partitions(&mut self, topic: &str) -> anyhow::Result<Vec<MetadataResponsePartition>> {
         let metadata = self.metadata(&[topic.to_owned()], false)?;
         let found = metadata.topics.into_iter().next().context("no topic in a response")?;
@@ -69,7 +70,7 @@ impl Client {
     }
 }
 
-/// A node's replica counts.
+/// The number of partition replicas that a node hosts, and how many of them are in sync.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NodeReplicas {
     pub(crate) all: usize,

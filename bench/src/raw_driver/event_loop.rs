@@ -18,7 +18,8 @@ use super::latency::Latencies;
 use super::requests::HEAD_LENGTH;
 use crate::server::now;
 
-/// A sleep can overshoot by this much, so the driver spins for this long before a request is due.
+/// The load generator busy-waits for this long before a request is due, because a sleep can
+/// overshoot by this much.
 const SPIN: Duration = Duration::from_micros(60);
 
 /// The run fails if the broker sends no response for this long.
@@ -41,8 +42,8 @@ pub(super) trait Load {
         None
     }
 
-    /// Whether a connection is a background one, which sends whenever it can and does not count
-    /// towards the run's request total or rate.
+    /// Whether the given connection only generates background load. Such a connection sends
+    /// whenever it can, and its requests do not count towards the run's request total or rate.
     fn is_background(&self, _connection: usize) -> bool {
         false
     }
@@ -62,18 +63,19 @@ pub(super) struct Plan {
     pub(super) connections: usize,
     /// Maximum in-flight requests per connection.
     pub(super) depth: usize,
-    /// The total number of requests.
+    /// The total number of requests that the load run sends.
     pub(super) requests: u64,
     /// The target rate in requests per second over all connections. `None` sends as fast as
     /// responses allow (a closed loop).
     pub(super) rate: Option<f64>,
-    /// Sending ends after this long at the latest.
+    /// The maximum time for which the load run sends requests.
     pub(super) duration: Duration,
-    /// The warm-up time, which is excluded from the latencies.
+    /// The warm-up time at the start of the load run. Latencies are not recorded during the
+    /// warm-up.
     pub(super) warm: Duration,
 }
 
-/// The results of a run.
+/// The results of running a workload against a broker.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) answered: u64,
@@ -301,7 +303,8 @@ impl<L: Load> Engine<'_, L> {
         Ok(true)
     }
 
-    /// Continues writing the current request. Returns whether any of it remains.
+    /// Writes more of the partly sent request on connection `index`. Returns whether some of it is
+    /// still unsent.
     fn write(&mut self, index: usize) -> anyhow::Result<bool> {
         let connection = &mut self.connections[index];
         let Some(request) = connection.writing else { return Ok(false) };

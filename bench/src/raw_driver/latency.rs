@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-/// Longer latencies are clamped to this value.
+/// The largest latency that the histogram records. Longer latencies are recorded as this value.
 const LATENCY_MAX: Duration = Duration::from_mins(5);
 
 /// The reported percentiles. Those above p99 are omitted if there are too few samples.
@@ -41,7 +41,8 @@ impl Latencies {
         milliseconds(self.histogram.value_at_quantile(quantile))
     }
 
-    /// Adds the percentiles, maximum, mean and sample count to a result.
+    /// Adds the latency percentiles, maximum, mean and sample count to the JSON result object
+    /// `line`.
     pub(crate) fn describe(&self, line: &mut serde_json::Map<String, Value>) {
         if self.histogram.is_empty() {
             return;

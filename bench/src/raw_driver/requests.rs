@@ -31,8 +31,8 @@ use keld_wire::{Records, Request, Rpc, Str, encode_request};
 /// each send to set the correlation ID.
 pub(super) const HEAD_LENGTH: usize = 12;
 
-/// The placeholder that marks where the offset is in a pre-encoded request. No length, epoch or
-/// name has these bytes.
+/// A placeholder offset that is encoded into a request, so that the position of the offset field
+/// can be found and overwritten later. No length, epoch or name in a request has these bytes.
 const OFFSET_MARK: i64 = 0x0123_4567_89ab_cdef;
 
 pub(super) const PRODUCE_VERSION: i16 = 8;
@@ -46,7 +46,7 @@ pub(super) const ALTER_CONFIGS_VERSION: i16 = 0;
 pub(super) const FIND_COORDINATOR_VERSION: i16 = 2;
 pub(super) const API_VERSIONS_VERSION: i16 = 2;
 
-/// Converts to the protocol's string type.
+/// Converts `text` to the string type used in Kafka protocol messages.
 pub(super) fn text(text: &str) -> Str {
     Str::from_utf8(Bytes::copy_from_slice(text.as_bytes())).expect("a str is UTF-8")
 }
@@ -57,12 +57,12 @@ pub(super) fn frame(request: &Request, version: i16) -> anyhow::Result<Vec<u8>> 
     Ok(encoded.to_bytes().context("a request without external records")?.to_vec())
 }
 
-/// The content of record values.
+/// The kind of content with which generated record values are filled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
-    /// Random printable bytes, which barely compress.
+    /// Record values are random printable bytes, which barely compress.
     Random,
-    /// Random words, which compress by a factor of about three to five.
+    /// Record values are random words, which compress by a factor of about three to five.
     Words,
 }
 
@@ -82,7 +82,7 @@ impl Random {
         self.0
     }
 
-    /// A value of `size` bytes.
+    /// Generates a record value of `size` bytes, with the kind of content that `payload` selects.
     pub(super) fn value(&mut self, payload: Payload, size: usize) -> Vec<u8> {
         const WORDS: [&str; 12] = [
             "page_view",
@@ -115,7 +115,7 @@ impl Random {
     }
 }
 
-/// A batch of `records` records of `size` random bytes each.
+/// Builds a record batch with `records` records of `size` random bytes each.
 pub(crate) fn record_batch(records: usize, size: usize, now_ms: i64) -> anyhow::Result<Bytes> {
     let mut random = Random::new();
     let mut builder = BatchBuilder::new(Compression::None);
@@ -125,7 +125,7 @@ pub(crate) fn record_batch(records: usize, size: usize, now_ms: i64) -> anyhow::
     Ok(builder.finish()?)
 }
 
-/// A Produce request of one batch to one partition.
+/// Builds a Produce request that sends one record batch to one partition.
 pub(super) fn produce(
     topic: &str,
     partition: i32,
@@ -150,7 +150,7 @@ pub(super) fn produce(
     frame(&Request::Produce(request), PRODUCE_VERSION)
 }
 
-/// A Produce request with `acks=all` that sends `batch` to each of `partitions`.
+/// Builds a Produce request with `acks=all` that sends `batch` to each of `partitions`.
 pub(super) fn produce_each(topic: &str, partitions: &[i32], batch: &Bytes) -> ProduceRequest {
     let partition = |index: &i32| PartitionProduceData {
         index: *index,
@@ -196,7 +196,7 @@ pub(super) struct FetchLimits {
     pub(super) wait_ms_max: i32,
 }
 
-/// A Fetch request for one partition.
+/// Pre-encodes a Fetch request for one partition. The fetch offset is filled in before each send.
 pub(super) fn fetch(topic: &str, partition: i32, limits: FetchLimits) -> anyhow::Result<Template> {
     let request = FetchRequest {
         max_wait_ms: limits.wait_ms_max,
@@ -216,7 +216,8 @@ pub(super) fn fetch(topic: &str, partition: i32, limits: FetchLimits) -> anyhow:
     Template::new(frame(&Request::Fetch(request), FETCH_VERSION)?)
 }
 
-/// An OffsetCommit request for one partition, from a group without members.
+/// Pre-encodes an OffsetCommit request for one partition, from a group without members. The offset
+/// is filled in before each send.
 pub(super) fn offset_commit(group: &str, topic: &str, partition: i32) -> anyhow::Result<Template> {
     let request = OffsetCommitRequest {
         group_id: text(group),
@@ -248,7 +249,8 @@ pub(super) fn metadata(topics: &[String], create: bool) -> MetadataRequest {
     }
 }
 
-/// A ListOffsets request for end offsets, which only a partition's leader answers.
+/// Builds a ListOffsets request for the partitions' end offsets. Only a partition's leader returns
+/// its offset.
 pub(super) fn list_offsets(topic: &str, partitions: &[i32]) -> ListOffsetsRequest {
     const LATEST: i64 = -1;
     let partition = |index: &i32| ListOffsetsPartition {
@@ -276,9 +278,10 @@ pub(super) fn api_versions() -> anyhow::Result<Vec<u8>> {
 /// The replica placement of a new topic.
 #[derive(Clone, Debug)]
 pub(crate) enum Replicas {
-    /// A replication factor. The controller places the replicas.
+    /// The new topic has this replication factor, and the controller places the replicas.
     Count(i16),
-    /// Explicit replicas for each partition, with the leader first.
+    /// The new topic has these broker IDs as replicas: one list per partition, with the leader
+    /// first.
     On(Vec<Vec<i32>>),
 }
 

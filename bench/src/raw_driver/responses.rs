@@ -4,7 +4,7 @@
 
 use anyhow::{Context, bail};
 
-/// A cursor over a response.
+/// A cursor that decodes the fields of a Kafka response in order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reply<'a> {
     bytes: &'a [u8],

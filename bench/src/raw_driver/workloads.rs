@@ -21,12 +21,12 @@ pub(super) struct Prepared {
     pub(super) kind: Kind,
 }
 
-/// How responses are checked.
+/// How a workload of pre-encoded requests checks the broker's responses for errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Checks the error code of the only partition in a Produce response.
     Produce,
-    /// Accepts any response.
+    /// Treats every response as successful, without parsing it.
     Unread,
 }
 
@@ -85,7 +85,7 @@ pub(super) struct Fetches {
     pub(super) again: bool,
 }
 
-/// A partition being read.
+/// The read position in a partition that the fetch workload is consuming.
 #[derive(Debug)]
 pub(super) struct FetchCursor {
     template: Template,
@@ -185,10 +185,12 @@ pub(super) struct EndToEnd {
     first_offset: i64,
     next_offset: i64,
     fetching: bool,
-    /// Each record's scheduled time, indexed by offset relative to `first_offset`.
+    /// The time at which each record was scheduled to be produced, indexed by the record's offset
+    /// minus `first_offset`.
     due: Vec<Instant>,
     warm_until: Instant,
-    /// The broker to consume from, if it is not the one produced to.
+    /// The address of the broker to consume from, if it differs from the broker that the records
+    /// are produced to.
     mirror: Option<SocketAddr>,
     pub(super) latencies: Latencies,
 }

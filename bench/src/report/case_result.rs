@@ -15,13 +15,16 @@ pub(crate) struct CaseResult {
     /// The selected measurements: at most one per system and round, all from the same invocation of
     /// the benchmark.
     pub(super) lines: Vec<Measurement>,
-    /// The systems under test whose runs were all invalid.
+    /// The systems under test for which every run of this benchmark case was invalid, so that there
+    /// is no result to report.
     pub(super) noisy: Vec<Subject>,
-    /// Runs whose last attempt failed, as `(subject, round, reason)`.
+    /// The benchmark runs whose last attempt failed, as
+    /// `(system under test, round number, error message)`.
     pub(super) failed: Vec<(Subject, u32, String)>,
 }
 
-/// The results of a case, if it was run.
+/// Selects the measurements of a benchmark case from `lines` for the report. Returns `None` if the
+/// case was not run.
 pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult> {
     let of_case = || lines.iter().filter(|line| line.case == case.name);
     let session = of_case().map(|line| line.session.clone()).max()?;
@@ -48,7 +51,7 @@ pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult
     Some(CaseResult { case, lines, noisy, failed })
 }
 
-/// Whether a goal was reached.
+/// Whether a benchmark's measurements meet a performance goal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     /// The median and its whole confidence interval meet the performance goal.
@@ -73,8 +76,8 @@ impl Verdict {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct GoalResult {
     pub(super) metric: &'static Metric,
-    /// The system that the goal applies to, or `None` if it is the Keld configuration of the case's
-    /// first comparison.
+    /// The system under test that this performance goal applies to. `None` means the default: the
+    /// Keld configuration in the benchmark case's first comparison.
     pub(super) other: Option<Subject>,
     /// The target, such as `≥ 1.60×` or `≤ 0.05 s`.
     pub(super) wanted: String,
@@ -108,7 +111,8 @@ impl CaseResult {
         summary::ratio(&self.lines, comparison, key)
     }
 
-    /// The benchmark case's first comparison, in which both systems are configured alike.
+    /// The first pair of systems that the benchmark case compares. Both systems of that pair are
+    /// configured alike.
     pub(super) fn first(&self) -> Option<Comparison> {
         self.case.comparisons.first().copied()
     }
@@ -167,7 +171,8 @@ fn judge(better: Better, wanted: f64, median: f64, (low, high): (f64, f64)) -> V
     }
 }
 
-/// Formats a value with the metric's decimals, or with one decimal if it would be a single digit.
+/// Formats a metric's value for a table, with thousands separators and the metric's number of
+/// decimals. A nonzero value below 10 gets at least one decimal.
 pub(super) fn shown(metric: &Metric, value: f64) -> String {
     let small = value != 0.0 && value.abs() < 10.0 && metric.decimals == 0;
     let decimals = if small { 1 } else { metric.decimals };
@@ -190,7 +195,8 @@ fn group(whole: &str) -> String {
     text
 }
 
-/// Formats as `1.52× [1.48..1.55]`, with a question mark if the interval contains 1.
+/// Formats a ratio and its confidence interval as `1.52× [1.48..1.55]`. Adds a question mark if the
+/// interval contains 1.
 pub(super) fn ratio_text(ratio: Ratio) -> String {
     let mark = if ratio.is_significant() { "" } else { " ?" };
     if ratio.pairs == 1 {

@@ -15,7 +15,7 @@ use super::ScenarioResult;
 use crate::system_under_test::Subject;
 use lines::{Chart, Curve};
 
-/// Metric keys and their quantiles.
+/// The keys of the latency percentile metrics, each with its quantile, such as `("p99_ms", 0.99)`.
 const QUANTILES: [(&str, f64); 5] =
     [("p50_ms", 0.5), ("p90_ms", 0.9), ("p99_ms", 0.99), ("p999_ms", 0.999), ("p9999_ms", 0.9999)];
 
@@ -64,7 +64,8 @@ fn range(values: impl Iterator<Item = f64>) -> (f64, f64) {
     (low / 1.3, high * 1.3)
 }
 
-/// Tick positions: 1, 2 and 5 in each decade, or only 1 if there are many decades.
+/// Returns the tick positions of a logarithmic axis from `low` to `high`: 1, 2 and 5 times each
+/// power of ten. An axis that spans many powers of ten gets only the powers.
 fn ticks(low: f64, high: f64) -> Vec<f64> {
     let steps: &[f64] = if high / low > 3e3 { &[1.0] } else { &[1.0, 2.0, 5.0] };
     (-6..10)
@@ -95,8 +96,8 @@ fn percentiles(results: &ScenarioResult) -> Vec<Curve> {
     curves
 }
 
-/// Builds curves of the results over the partition count, one per system under test and group of
-/// cases. Cases whose names differ only in the partition count form a group.
+/// Builds plot curves of the benchmark results against the partition count. Each system under test
+/// gets one curve per group of cases whose names differ only in the partition count.
 fn by_partitions(results: &ScenarioResult) -> Vec<Curve> {
     let mut curves: Vec<Curve> = Vec::new();
     let mut kinds: Vec<String> = Vec::new();

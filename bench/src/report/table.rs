@@ -107,7 +107,8 @@ fn machine(run: &Measurement) -> String {
     format!("{cores} cores ({cpu}), Apache Kafka {kafka}")
 }
 
-/// One line per goal of a case, for the terminal.
+/// Formats the performance goals of a benchmark case and their results for the terminal, one line
+/// per goal.
 pub(super) fn goals(scenario: &str, case: &CaseResult) -> String {
     let mut text = String::new();
     for goal in case.goal_results() {

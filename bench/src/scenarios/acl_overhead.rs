@@ -10,7 +10,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
-/// The authorization and quota scenario.
+/// The benchmark scenario that measures the overhead of ACL checks and quotas.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "acl-overhead", title: "Overhead of ACLs and quotas", cases };
 

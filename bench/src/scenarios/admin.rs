@@ -12,7 +12,7 @@ use crate::server::{now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
-/// The metadata and offsets scenario.
+/// The benchmark scenario for metadata operations and offset commits.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "admin", title: "Topic creation, metadata and offset commits", cases };
 
@@ -118,7 +118,8 @@ fn prefix(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<String> {
     Ok(format!("{}-", testbed.fresh_topic(subject, 1, &[])?))
 }
 
-/// Deletes the topics of a run and waits until their directories are gone.
+/// Deletes the `count` benchmark topics whose names start with `prefix`, and waits until their
+/// directories are gone.
 fn delete(testbed: &mut Testbed, subject: Subject, prefix: &str, count: u64) -> anyhow::Result<()> {
     let server = testbed.server(subject)?;
     let mut client = Client::connect(server.address())?;

@@ -9,7 +9,7 @@ use crate::server::now;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, run_client};
 
-/// The catch-up read scenario.
+/// The benchmark scenario for catch-up reads, in which a consumer reads a backlog.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "catch-up", title: "Catch-up reads", cases };
 
 const READ: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb", "p50_ms"];

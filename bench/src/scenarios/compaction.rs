@@ -14,7 +14,7 @@ use crate::server::{Server, now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, run_client};
 
-/// The compaction scenario.
+/// The benchmark scenario for log compaction.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "compaction", title: "Log compaction", cases };
 
 const METRICS: &[&str] =

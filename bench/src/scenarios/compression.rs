@@ -3,7 +3,7 @@
 use super::producers::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// The compression scenario.
+/// The benchmark scenario for compressed record batches.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "compression", title: "Compressed batches", cases };
 

@@ -14,7 +14,7 @@ use crate::server::{now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
-/// The failover scenario.
+/// The benchmark scenario for partition leader failover.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "failover", title: "Leader failover", cases };
 
 const METRICS: &[&str] = &["gap_s", "isr_s", "lost", "duplicated", "gap_before_s"];
@@ -31,7 +31,8 @@ const STEADY_TIME: Duration = Duration::from_secs(2);
 /// How long the partition leader is suspended in the case that simulates a hang.
 const HANG: Duration = Duration::from_secs(15);
 
-/// The injected failure.
+/// The failure that the failover benchmark injects: the partition leader or the controller is
+/// killed, or the leader stops or hangs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Event {
     LeaderKilled,
@@ -61,8 +62,8 @@ impl Event {
         }
     }
 
-    /// Injects the failure and brings the node back. Returns the time from its restart or
-    /// resumption until it is in sync.
+    /// Injects this failure into node `id`, and then restarts or resumes the node. Returns the time
+    /// from then until its replicas are in sync.
     fn inject(self, cluster: &mut Cluster, id: i32) -> anyhow::Result<Duration> {
         match self {
             Self::LeaderHangs => {

@@ -2,7 +2,7 @@
 
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// The fan-out scenario.
+/// The benchmark scenario in which several consumer groups read the records of one producer.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "fan-out", title: "Fan-out to several consumer groups", cases };
 

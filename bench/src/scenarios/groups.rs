@@ -9,7 +9,8 @@ use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, describe, run_client};
 use std::time::Duration;
 
-/// The groups scenario.
+/// The benchmark scenario for consumer and share groups: concurrent joins, share group throughput,
+/// and loading groups at startup.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "groups", title: "Consumer and share groups", cases };
 

@@ -17,7 +17,7 @@ use crate::server::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::{Testbed, derive, describe, run_client};
 
-/// The cluster links scenario.
+/// The benchmark scenario for cluster links, which mirror topics from another cluster.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "links", title: "Cluster links", cases };
 
 const COMPARISON: [Comparison; 1] =
@@ -104,7 +104,8 @@ impl MirrorSetup {
         Ok(())
     }
 
-    /// Starts mirroring `topics`.
+    /// Starts mirroring `topics` from the source cluster to the target, with MirrorMaker 2 or a
+    /// Keld cluster link, depending on `subject`.
     fn mirror(&mut self, testbed: &Testbed, subject: Subject, topics: &str) -> anyhow::Result<()> {
         let (source, target) = (self.source.address(), self.target.address());
         let mut command = if subject == Subject::MirrorMaker {

@@ -6,10 +6,11 @@ use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
-/// The largest partition count.
+/// The largest partition count of a topic in the many-partitions benchmark.
 const PARTITIONS_MAX: u32 = 1000;
 
-/// The many-partitions scenario, with smaller counts for comparison.
+/// The benchmark scenario that produces to up to a thousand partitions, with smaller counts for
+/// comparison.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "many-partitions", title: "Produce to many partitions", cases };
 

@@ -147,10 +147,11 @@ fn measure_ingestion(
 /// many to overload the node.
 const DEBUG_SENDERS: u32 = 48;
 
-/// Low-priority events per request body.
+/// The number of low-priority events in the body of each HTTP request.
 const BODY_EVENTS: u64 = 500;
 
-/// Counts of low-priority events, according to the responses.
+/// How many low-priority events were sent, and how many the node wrote or dropped according to its
+/// HTTP responses.
 #[derive(Clone, Copy, Default)]
 struct EventCounts {
     sent: u64,
@@ -159,7 +160,8 @@ struct EventCounts {
     left_out: u64,
 }
 
-/// Sends one request of low-priority events every `apart`, until `is_over` is set.
+/// Sends HTTP requests with low-priority events, with the interval `apart` between them, until
+/// `is_over` is set.
 fn send_debug_events(
     at: SocketAddr,
     level: &str,

@@ -4,7 +4,7 @@ use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::testbed::Testbed;
 
-/// The single-partition scenario.
+/// The benchmark scenario that produces 1 KiB records to one partition.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "produce", title: "Produce to one partition", cases };
 

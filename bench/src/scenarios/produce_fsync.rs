@@ -3,7 +3,7 @@
 use super::producers::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, FLUSHED, Plan, Scenario, case};
 
-/// The single-partition fsync scenario.
+/// The benchmark scenario that produces to one partition, with an fsync before each ack.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "produce-fsync", title: "Produce with a sync before each ack", cases };
 

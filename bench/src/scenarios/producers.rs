@@ -26,7 +26,7 @@ pub(crate) struct Librdkafka {
     pub(crate) records: u64,
     pub(crate) size: u64,
     pub(crate) properties: &'static [(&'static str, &'static str)],
-    /// Extra client arguments.
+    /// Additional command-line arguments for the librdkafka benchmark client.
     pub(crate) arguments: &'static [&'static str],
 }
 
@@ -56,7 +56,7 @@ impl Librdkafka {
         Ok(client)
     }
 
-    /// The total size of the record values.
+    /// The total size of the record values that this workload produces, in bytes.
     pub(crate) fn bytes(self) -> u64 {
         self.records * self.size
     }
@@ -99,7 +99,7 @@ impl Java {
         testbed.measure(subject, client)
     }
 
-    /// The total size of the record values.
+    /// The total size of the record values that this workload produces, in bytes.
     pub(crate) fn bytes(self) -> u64 {
         self.records * 1024
     }
@@ -110,7 +110,7 @@ impl Java {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Raw {
     pub(crate) partitions: u32,
-    /// The maximum number of requests.
+    /// The maximum number of Produce requests that the workload sends.
     pub(crate) requests: u64,
     /// Stops sending after this many seconds. 0 means no time limit.
     pub(crate) seconds: u64,
@@ -159,7 +159,7 @@ impl Raw {
         Ok(client)
     }
 
-    /// The maximum total size of the record values.
+    /// The maximum total size of the record values that this workload produces, in bytes.
     pub(crate) fn bytes(self) -> u64 {
         self.requests * self.records * self.size
     }

@@ -3,11 +3,11 @@
 use super::producers::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// The replication scenario.
+/// The benchmark scenario for replication in a three-node cluster.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "replication", title: "Produce to three replicas", cases };
 
-/// The cluster size.
+/// The number of nodes in the cluster of the replication benchmarks.
 pub(super) const NODES: usize = 3;
 
 fn cases(plan: Plan) -> Vec<Case> {

@@ -18,7 +18,7 @@ use crate::server::{Server, now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, describe, run_client};
 
-/// The schemas scenario.
+/// The benchmark scenario for the Schema Registry and schema validation.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "schemas", title: "Schema Registry", cases };
 
 const REGISTRY: &[&str] = &[
@@ -76,7 +76,7 @@ fn alone(
     case(name, false, &[comparison], metrics, run).only(subject).with_own_servers()
 }
 
-/// Starts a node and returns it with its registry address.
+/// Starts a node and returns it with the address of its Schema Registry.
 fn start(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<(Server, SocketAddr)> {
     let registry = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let listener = format!("http://{registry}");
@@ -154,7 +154,8 @@ fn checked(
     Ok(figures)
 }
 
-/// Runs a client and returns its metrics together with the server's resource use.
+/// Runs the load client process `client`, and returns its metrics together with the resource use of
+/// `server`.
 fn beside(server: &Server, client: Command) -> anyhow::Result<Metrics> {
     let before = server.cpu()?;
     let mut figures = run_client(client)
@@ -202,7 +203,7 @@ fn register(connection: &mut Connection, subject: &str, schema: &str) -> anyhow:
     answer["id"].as_u64().with_context(|| format!("no id in {answer}"))
 }
 
-/// A ten-field schema that is unique to `number`.
+/// Generates the text of a schema with ten fields. Each `number` gives a different schema.
 fn schema(number: u64) -> String {
     let types = ["string", "long", "int", "double", "boolean"];
     let field = |(at, kind): (usize, &str)| json!({ "name": format!("field{at}"), "type": kind });

@@ -3,7 +3,7 @@
 use super::producers::{Librdkafka, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
-/// The small records scenario.
+/// The benchmark scenario for workloads of small records.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "small-records", title: "Produce 100-byte records", cases };
 

@@ -13,7 +13,7 @@ use crate::stats::median;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
-/// The soak scenario.
+/// The soak test: a long-running benchmark that looks for drift in performance and resource use.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "soak", title: "Soak test", cases };
 
 const METRICS: &[&str] = &[

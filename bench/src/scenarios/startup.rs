@@ -91,7 +91,8 @@ fn prepare(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Server> {
     Server::prepare(subject.program(), testbed.tools(), &[])
 }
 
-/// Starts the process and returns the time until the first acknowledged record.
+/// Starts the server's process and returns the time until it first acknowledges a record for
+/// `topic`.
 fn start(server: &mut Server, topic: &str) -> anyhow::Result<Duration> {
     server.spawn()?;
     let first = first_acknowledged(server.address(), topic, server.started(), TIMEOUT)

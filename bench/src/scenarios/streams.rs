@@ -11,7 +11,7 @@ use crate::streams::{PARTITIONS, Task, WORDS};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
-/// The streams scenario.
+/// The benchmark scenario that compares stream processing with `keld-streams` and Kafka Streams.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "streams", title: "Stream processing", cases };
 
 const PAIR: [Comparison; 1] =
@@ -25,8 +25,8 @@ const LARGE: &[&str] = &["seconds", "client_peak_rss_mb", "again_s"];
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: u64 = 100;
 
-/// The number of calls of the topology's last operator after which all partitions count as being
-/// processed.
+/// Once the stream topology's last operator has been called this many times, the benchmark assumes
+/// that all partitions are being processed.
 const PROGRESS_CALLS: u64 = 2 * PARTITIONS as u64;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -108,7 +108,8 @@ impl<'a> Job<'a> {
     }
 }
 
-/// Writes records with `keys` distinct keys, or lines of words if `keys` is 0.
+/// Fills `topic` with `records` input records that have `keys` distinct keys. If `keys` is 0, the
+/// records are lines of words instead.
 fn fill(testbed: &mut Testbed, topic: &str, records: u64, keys: u64) -> anyhow::Result<()> {
     fill_with(testbed, topic, (records, keys), VALUE_BYTES)
 }

@@ -97,7 +97,8 @@ pub(super) fn forget(paths: &[PathBuf]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Measures cold sequential reads of 1 MiB, in MB/s.
+/// Measures the disk's throughput in MB/s by reading the files sequentially, in 1 MiB chunks that
+/// are not in the page cache.
 pub(super) fn disk_mb_s(paths: &[PathBuf]) -> anyhow::Result<f64> {
     forget(paths)?;
     let mut buffer = vec![0; 1 << 20];

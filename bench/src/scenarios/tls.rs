@@ -10,7 +10,7 @@ use anyhow::Context;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// The TLS scenario.
+/// The benchmark scenario for client traffic over TLS.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "tls", title: "Produce and consume over TLS", cases };
 
@@ -90,7 +90,8 @@ fn protected(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<(SocketA
     testbed.server(subject)?.identity().protected().context("the server has no TLS listener")
 }
 
-/// Runs a client job over TLS, on a topic prefilled with `filled` records.
+/// Runs the benchmark client's workload named `job` over TLS, on a topic that is first filled with
+/// `filled` records.
 fn run(
     testbed: &mut Testbed,
     subject: Subject,

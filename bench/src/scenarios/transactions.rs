@@ -10,7 +10,7 @@ use crate::stats::median;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive};
 
-/// The transactions scenario.
+/// The benchmark scenario for transaction overhead and commit latency.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "transactions", title: "Transactions", cases };
 
 const PACED: &[&str] =
@@ -24,7 +24,8 @@ const FAST: &[&str] =
 const RECORDS_PER_TXN: u64 = 10;
 const TXN_INTERVAL_MS: u64 = 10;
 
-/// Transaction duration in the maximum throughput case.
+/// The commit interval in milliseconds in the benchmark case that measures maximum transactional
+/// throughput.
 const EVERY_MS: u64 = 100;
 
 const SIZE: u64 = 1024;
@@ -106,7 +107,8 @@ fn with_and_without(
     Ok(figures)
 }
 
-/// Combines runs: sums their totals, derives the rates, and takes the median commit p50.
+/// Combines the metrics of several benchmark runs: sums their totals, derives the rates, and takes
+/// the median of their p50 commit latencies.
 fn joined(runs: &[Metrics]) -> Metrics {
     let column =
         |key: &str| -> Vec<f64> { runs.iter().filter_map(|run| run.get(key).copied()).collect() };

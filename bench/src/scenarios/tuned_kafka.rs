@@ -5,7 +5,8 @@ use super::producers::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::system_under_test::Subject;
 
-/// The `produce` scenario against a tuned Kafka.
+/// The benchmark scenario that repeats the `produce` workloads against Kafka with thread counts
+/// tuned for this machine.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "tuned-kafka", title: "Kafka with tuned thread counts", cases };
 

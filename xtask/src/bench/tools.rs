@@ -23,7 +23,8 @@ const GIGABYTES: u64 = 5;
 /// How long the benchmark lets the disk rest before each measured command that writes.
 const DISK_IDLE_TIME: Duration = Duration::from_secs(30);
 
-/// A dedicated broker, killed on drop.
+/// A broker process that is started for the benchmark of the command-line tools. It is killed when
+/// this value is dropped.
 struct Broker {
     child: Child,
     address: String,

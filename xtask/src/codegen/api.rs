@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use super::message::range;
 use crate::schema::{Message, Versions};
 
-/// One API: its request and its response.
+/// The request and response schemas of one Kafka API.
 pub(crate) struct Api<'a> {
     pub(crate) name: &'a str,
     pub(crate) key: i16,
@@ -15,7 +15,8 @@ pub(crate) struct Api<'a> {
     pub(crate) response: &'a Message,
 }
 
-/// The APIs in order of their keys.
+/// Pairs the request and response schemas of each Kafka API, and returns the pairs sorted by API
+/// key.
 pub(crate) fn apis(messages: &[Message]) -> anyhow::Result<Vec<Api<'_>>> {
     let mut apis = Vec::new();
     for request in messages.iter().filter(|message| message.kind == "request") {

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use super::names;
 use crate::schema::{Field, Message, Type, Versions};
 
-/// Generates a message's module.
+/// Generates the source code of the Rust module for one Kafka message schema.
 pub(crate) fn module(message: &Message) -> anyhow::Result<String> {
     let mut structs = Vec::new();
     structs.push((struct_name(message), message.fields.as_slice(), message.versions));
@@ -34,7 +34,7 @@ pub(crate) fn module(message: &Message) -> anyhow::Result<String> {
     Ok(out)
 }
 
-/// The Rust name of the message's own struct.
+/// The name of the top-level Rust struct that is generated for a Kafka message.
 pub(crate) fn struct_name(message: &Message) -> String {
     message.name.clone()
 }
@@ -83,7 +83,8 @@ fn collect<'a>(
     }
 }
 
-/// The context shared by all fields of one struct.
+/// The context for generating the code of one struct of a Kafka message, such as the versions in
+/// which the struct exists.
 struct Layout<'a> {
     message: &'a Message,
     name: &'a str,
@@ -135,7 +136,7 @@ impl Layout<'_> {
         Ok(out)
     }
 
-    /// The versions of the struct that have the field.
+    /// The message versions in which both `field` and the struct that contains it exist.
     fn present(&self, field: &Field) -> Versions {
         field.versions.intersect(self.versions)
     }
@@ -451,7 +452,8 @@ impl Layout<'_> {
         })
     }
 
-    /// The minimum encoded size in bytes over all versions.
+    /// The smallest number of bytes that a struct with `fields` takes when encoded, in any message
+    /// version. The result is at least 1.
     fn min_length(&self, fields: &[&Field]) -> anyhow::Result<usize> {
         let owned: Vec<Field> = fields.iter().map(|field| (*field).clone()).collect();
         let least = self
@@ -555,7 +557,7 @@ fn plain_type(kind: &Type) -> anyhow::Result<&'static str> {
     })
 }
 
-/// The default as a Rust expression.
+/// Generates the Rust expression for the field's default value.
 fn default(field: &Field) -> anyhow::Result<String> {
     if is_optional(field) && is_natural(field) {
         return Ok("None".to_owned());
@@ -592,7 +594,7 @@ fn number(field: &Field) -> anyhow::Result<i64> {
     number.with_context(|| format!("default {text} of {}", field.name))
 }
 
-/// The Rust condition that the field has its default.
+/// Generates a Rust condition that tests whether the field has its default value.
 fn is_default(field: &Field) -> anyhow::Result<String> {
     let name = format!("self.{}", names::field(&field.name));
     if is_optional(field) {
@@ -626,7 +628,7 @@ fn uses_version(code: &str) -> bool {
     })
 }
 
-/// Negates a condition in idiomatic form.
+/// Negates the Rust source code `condition`, in idiomatic form.
 fn negate(condition: &str) -> String {
     if let Some(inner) = condition.strip_prefix('!') {
         return inner.to_owned();
@@ -641,7 +643,7 @@ fn negate(condition: &str) -> String {
     format!("!{condition}")
 }
 
-/// A `VersionRange` expression.
+/// Generates the Rust expression that constructs a `VersionRange` for `versions`.
 pub(crate) fn range(versions: Versions) -> String {
     if versions.is_empty() {
         "VersionRange::NONE".to_owned()

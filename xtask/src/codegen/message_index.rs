@@ -35,7 +35,8 @@ pub(crate) fn module(group: &str, messages: &[Message]) -> String {
     out
 }
 
-/// A table of every message for the tests.
+/// Generates the source code of a table that lists every Kafka message type, for tests that run on
+/// all of them.
 pub(crate) fn every(groups: &Groups) -> String {
     let mut out = "//! Every message by name, for tests that treat all alike.\n\n".to_owned();
     out += "use crate::recode::{Recoder, recoder};\n\n/// Every message.\npub(crate) const EVERY: &[Recoder] = &[\n";

@@ -1,6 +1,7 @@
 //! Rust names for Kafka's names.
 
-/// `TopicData` becomes `topic_data`, `KRaftVersion` becomes `kraft_version`.
+/// Converts a name to snake case: `TopicData` becomes `topic_data`, and `KRaftVersion` becomes
+/// `kraft_version`.
 pub(crate) fn snake(name: &str) -> String {
     let name = name.replace("KRaft", "Kraft");
     let letters: Vec<char> = name.chars().collect();

@@ -14,7 +14,8 @@ use crate::test::print_line;
 
 const CHART: &str = "packaging/chart";
 
-/// The `--set` values to test. Each changes which objects the chart renders.
+/// The `--set` values with which the Helm chart is tested. Each changes which Kubernetes objects
+/// the chart renders.
 const TEST_VALUES: [&str; 6] = [
     "nodes=3",
     "nodes=1,storage.className=fast,config.log\\.retention\\.ms=86400000",

@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 use super::staging_dir::{Tree, scripts};
 use super::{Content, DIRECTORY, finish, output};
 
-/// The node's user and group. Other Kafka images use the same IDs, so their volumes stay writable.
+/// The user and group IDs that run the node in the container image. Other Kafka images use the same
+/// IDs, so their volumes stay writable.
 const USER: &str = "1000:1000";
 
-/// Where the images of Apache and Bitnami keep their scripts.
+/// The directories in which the Kafka container images of Apache and Bitnami keep their scripts.
 const SCRIPT_DIRECTORIES: [&str; 2] = ["opt/kafka/bin", "opt/bitnami/kafka/bin"];
 
 /// The data directories of the Apache and Bitnami images, owned by `USER`.
@@ -113,7 +114,8 @@ fn config(layers: &[(Blob, String)], version: &str) -> Value {
     })
 }
 
-/// Adds the system files: everything except the binary and the data.
+/// Adds the container image's system files to `tree`: a shell, shared libraries, `/etc` files and
+/// empty directories. The Keld binary is not added.
 fn fill(tree: &Tree, binary: &Path) -> anyhow::Result<()> {
     let shell = Path::new("/bin/sh").canonicalize()?;
     let mut libraries = BTreeSet::new();
@@ -136,7 +138,8 @@ fn fill(tree: &Tree, binary: &Path) -> anyhow::Result<()> {
     DATA.iter().try_for_each(|folder| tree.folder(folder, 0o755))
 }
 
-/// The `tar` arguments for a layer of only the data directories, owned by `USER`.
+/// The `tar` arguments for a container image layer that holds only the data directories, owned by
+/// the node's user.
 fn data() -> Vec<&'static str> {
     let mut arguments = vec!["--no-recursion", "--owner=1000", "--group=1000"];
     arguments.extend(DATA);
@@ -177,7 +180,7 @@ fn blob(layout: &Tree, bytes: &[u8]) -> anyhow::Result<Blob> {
     adopt(layout, &layout.root.join("new"))
 }
 
-/// Moves a file to the blob path of its digest.
+/// Moves `file` into the OCI image layout, where it is stored as a blob named after its digest.
 fn adopt(layout: &Tree, file: &Path) -> anyhow::Result<Blob> {
     let blob = Blob { digest: sum(file)?, size: fs::metadata(file)?.len() };
     let to = layout.root.join(blob.path());
@@ -191,7 +194,7 @@ fn sum(file: &Path) -> anyhow::Result<String> {
     Ok(line.split(' ').next().unwrap_or_default().to_owned())
 }
 
-/// Builds a compressed layer and also returns the digest of its uncompressed form.
+/// Builds a compressed container image layer. Also returns the digest of the uncompressed layer.
 fn layer(
     layout: &Tree,
     tree: &Tree,

@@ -19,7 +19,8 @@ const NO_POST_PROCESSING: &str = "\
 %global _build_id_links none
 ";
 
-/// The config file. An upgrade keeps local changes to it.
+/// The path at which the RPM installs the node's config file. An upgrade keeps local changes to
+/// that file.
 const SETTINGS: &str = "/etc/keld/server.properties";
 
 pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {

@@ -15,14 +15,14 @@ pub(super) struct Completions {
     pub(super) zsh: &'static str,
 }
 
-/// A staging directory.
+/// A staging directory, in which the files of a package or container image are assembled.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     pub(super) root: PathBuf,
 }
 
 impl Tree {
-    /// Creates an empty tree under `target/package`.
+    /// Creates an empty staging directory under `target/package`.
     pub(super) fn new(name: &str) -> anyhow::Result<Self> {
         let root = Path::new(DIRECTORY).join(name);
         if root.exists() {
@@ -82,7 +82,8 @@ impl Tree {
         Ok(fs::set_permissions(&path, fs::Permissions::from_mode(mode))?)
     }
 
-    /// Installs the binary and a symlink for each Kafka script.
+    /// Copies the Keld binary into the staging directory, and adds a symlink to it for each Kafka
+    /// script name.
     pub(super) fn program(&self, binary: &Path) -> anyhow::Result<()> {
         let to = self.place("usr/bin/keld")?;
         fs::copy(binary, &to).with_context(|| format!("copy {}", binary.display()))?;

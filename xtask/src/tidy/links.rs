@@ -111,7 +111,8 @@ fn anchors(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Lower-cases the heading, drops link targets and punctuation, and turns spaces into hyphens.
+/// Converts a Markdown heading to its anchor name: lower-cases it, drops link targets and
+/// punctuation, and turns spaces into hyphens.
 fn slug(heading: &str) -> String {
     let text = LINK.replace_all(heading.trim(), "").to_lowercase();
     text.replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
@@ -124,7 +125,8 @@ mod tests {
     const TLS: &str = "# TLS\n## Mutual TLS (mTLS)\n## `keld cert`\n## Limits\n## Limits\n\
                        ## See [ACLs](acls.md)\n```sh\n# comment\n```\n";
 
-    /// Checks `text` as `docs/guide.md` in a small repository.
+    /// Returns the broken links in `text`, treating it as the file `docs/guide.md` of a small test
+    /// repository.
     fn problems(text: &str) -> Vec<String> {
         let files = BTreeMap::from([
             ("README.md", "# Keld\n"),

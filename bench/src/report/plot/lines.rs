@@ -19,7 +19,7 @@ pub(super) struct Chart {
     pub(super) up: &'static str,
 }
 
-/// A curve. `shape` distinguishes curves of the same colour.
+/// One line in a chart. Its `shape` field distinguishes it from other lines of the same colour.
 #[derive(Debug)]
 pub(super) struct Curve {
     pub(super) name: String,
@@ -30,7 +30,8 @@ pub(super) struct Curve {
 
 const SIZE: (u32, u32) = (1000, 620);
 
-/// Writes the chart. Returns `false` without writing if no curve has two points.
+/// Draws a line chart into the file `path`. Returns `false` without writing if no curve has at
+/// least two points.
 pub(super) fn write(path: &Path, chart: &Chart, curves: &[Curve]) -> anyhow::Result<bool> {
     let all = || curves.iter().flat_map(|curve| &curve.points).filter(|(_, y)| *y > 0.0);
     if !curves.iter().any(|curve| curve.points.len() > 1) {

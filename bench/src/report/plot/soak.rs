@@ -13,7 +13,8 @@ use super::super::ScenarioResult;
 
 const SIZE: (u32, u32) = (1000, 760);
 
-/// Each panel's title, and the metric key and label of each of its curves.
+/// The panels of the soak test's plot. Each has a title, and a metric key and a label for each of
+/// its curves.
 const PARTS: [(&str, &[(&str, &str)]); 3] = [
     ("ms until the acknowledgement", &[("p999_ms", "p99.9"), ("p99_ms", "p99")]),
     ("RSS, MB", &[("rss_mb", "RSS")]),

@@ -10,9 +10,10 @@ use crate::parsed::Parsed;
 /// A validated client metrics subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientMetricsConfig {
-    /// Metric name prefixes. A single `*` selects all metrics, and an empty list none.
+    /// The name prefixes of the client metrics that the subscription collects. A single `*` selects
+    /// all metrics, and an empty list none.
     pub metrics: Vec<String>,
-    /// The push interval, in milliseconds.
+    /// The interval at which clients push their metrics to the broker, in milliseconds.
     pub interval_ms: i32,
     /// Regular expressions by client attribute, such as `client_id`. The subscription applies to a
     /// client only if all of them match.

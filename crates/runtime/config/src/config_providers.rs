@@ -50,7 +50,7 @@ pub fn resolve(
         .collect()
 }
 
-/// The first `${...}` of a value.
+/// Finds the first `${...}` config provider reference in the option value `text`.
 pub(crate) fn variable(text: &str) -> Option<&str> {
     let from = text.get(text.find("${")?..)?;
     from.get(..=from.find('}')?)
@@ -155,7 +155,8 @@ fn allowed_paths(
         .collect()
 }
 
-/// Substitutes the variables in one value.
+/// Replaces the `${...}` config provider references in one option value with the text they resolve
+/// to.
 fn fill(
     option: &str,
     text: &str,
@@ -221,7 +222,7 @@ impl Provider {
             .ok_or_else(|| format!("environment variable {name} is not set"))
     }
 
-    /// Checks `path` against `allowed.paths`.
+    /// Checks that the config provider's `allowed.paths` setting permits reading `path`.
     fn permitted(&self, path: &Path, surroundings: &ConfigProviderEnv) -> Result<PathBuf, String> {
         let Some(allowed) = &self.allowed_paths else { return Ok(path.to_owned()) };
         let real = (surroundings.real_path)(path)

@@ -7,15 +7,15 @@ use crate::value::Kind;
 /// The type of resource that an option configures.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Scope {
-    /// A node: `server.properties` and dynamic broker configs.
+    /// The option configures a node, through `server.properties` or dynamic broker configs.
     Broker,
-    /// A topic's overrides.
+    /// The option configures a topic.
     Topic,
-    /// A group's overrides.
+    /// The option configures a group, such as a consumer group or share group.
     Group,
-    /// A client-metrics subscription (KIP-714).
+    /// The option configures a client metrics subscription (KIP-714).
     ClientMetrics,
-    /// A cluster link.
+    /// The option configures a cluster link, which mirrors topics from another cluster.
     Link,
 }
 
@@ -51,7 +51,7 @@ pub struct Definition {
     pub scope: Scope,
     /// The option name.
     pub name: &'static str,
-    /// The value type.
+    /// The type of the option's value, such as a boolean or a list.
     pub kind: Kind,
     /// The default value as text, or `None` if there is none or it is null.
     pub default: Option<&'static str>,

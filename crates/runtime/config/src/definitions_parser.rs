@@ -22,12 +22,13 @@ pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
 static BY_NAME: LazyLock<BTreeMap<(Scope, &'static str), &'static Definition>> =
     LazyLock::new(|| DEFINITIONS.iter().map(|row| ((row.scope, row.name), row)).collect());
 
-/// The definition of `name` in `scope`.
+/// Looks up the definition of the config option `name` for the resource type `scope`.
 pub fn definition(scope: Scope, name: &str) -> Option<&'static Definition> {
     BY_NAME.get(&(scope, name)).copied()
 }
 
-/// All definitions of `scope`, sorted by name, Kafka's before Keld's own.
+/// Returns the definitions of all config options for the resource type `scope`. Kafka's options
+/// come before Keld's own, each sorted by name.
 pub fn definitions_of(scope: Scope) -> impl Iterator<Item = &'static Definition> {
     DEFINITIONS.iter().filter(move |row| row.scope == scope)
 }

@@ -10,29 +10,29 @@ use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
 use crate::synonyms::{broker_synonyms, group_synonym, listener_base_name, topic_synonyms};
 use crate::value::Value;
 
-/// The source of a config value.
+/// Where a config value is set, as reported in a DescribeConfigs response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConfigSource {
-    /// A topic's override.
+    /// The config value is set on the topic itself.
     Topic,
-    /// A dynamic per-broker config.
+    /// The config value is set dynamically for this broker.
     DynamicBroker,
-    /// A dynamic cluster-wide default.
+    /// The config value is set dynamically as a default for all brokers.
     DynamicDefaultBroker,
-    /// `server.properties`.
+    /// The config value is set in `server.properties`.
     StaticBroker,
-    /// The built-in default.
+    /// The config value is the built-in default.
     Default,
-    /// A broker's logger.
+    /// The config value is the level of one of a broker's loggers.
     BrokerLogger,
-    /// A client metrics subscription.
+    /// The config value is set on a client metrics subscription.
     ClientMetrics,
-    /// A group's override.
+    /// The config value is set on the group itself.
     Group,
 }
 
 impl ConfigSource {
-    /// The number used in a DescribeConfigs response.
+    /// The number that represents this config source in a DescribeConfigs response.
     pub fn response_id(self) -> i8 {
         match self {
             Self::Topic => 1,
@@ -55,7 +55,7 @@ pub struct ConfigSynonym {
     /// The value that this config source, such as `server.properties`, gives the option. `None` if
     /// it is sensitive.
     pub value: Option<String>,
-    /// The source that sets this value.
+    /// Where this config value is set, such as on the topic or in `server.properties`.
     pub source: ConfigSource,
 }
 
@@ -66,13 +66,14 @@ pub struct ConfigEntry {
     pub name: String,
     /// The effective value, or `None` if it is unset or sensitive.
     pub value: Option<String>,
-    /// The source of the effective value.
+    /// Where the option's effective value is set, such as on the topic or in `server.properties`.
     pub source: ConfigSource,
     /// Whether the value is a secret and hidden.
     pub is_sensitive: bool,
     /// Whether the option cannot be changed at runtime.
     pub is_read_only: bool,
-    /// Every source that sets the option, highest precedence first.
+    /// The option's value in every config source that sets it (topic, broker, default and so on),
+    /// highest precedence first.
     pub synonyms: Vec<ConfigSynonym>,
     /// The protocol code of the value type, or 0 if unknown.
     pub type_id: i8,
@@ -80,7 +81,8 @@ pub struct ConfigEntry {
     pub documentation: Option<&'static str>,
 }
 
-/// Describes the topic options selected by `is_wanted`, with `overrides` applied over the broker's.
+/// Builds the DescribeConfigs entries of a topic, for the options that `is_wanted` selects. The
+/// topic's `overrides` take precedence over the broker's defaults.
 pub fn topic(
     layers: &BrokerLayers,
     node: &NodeConfig,
@@ -103,7 +105,8 @@ pub fn topic(
         .collect()
 }
 
-/// Describes a group's options, with `overrides` applied over the broker's.
+/// Builds the DescribeConfigs entries of a group. The group's `overrides` take precedence over the
+/// broker's defaults.
 pub fn group(
     layers: &BrokerLayers,
     node: &NodeConfig,
@@ -193,7 +196,8 @@ pub fn is_secret(scope: Scope, name: &str) -> bool {
         .is_none_or(Definition::is_sensitive)
 }
 
-/// Options that Kafka has only as dynamic ones.
+/// The broker options that Kafka defines only as dynamic configs. DescribeConfigs lists them only
+/// if they are set, and reports no default for them.
 const DYNAMIC_ONLY: [&str; 3] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",

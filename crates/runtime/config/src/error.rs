@@ -3,12 +3,12 @@
 /// A configuration validation error. The message matches Kafka's where Kafka has one.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// A value does not parse or lies outside its bounds.
+    /// A config option's value cannot be parsed, or is outside the allowed range.
     #[error("Invalid value {value} for configuration {name}{}", suffix(message))]
     InvalidValue {
         /// The option name.
         name: String,
-        /// The value as given; `null` when there is none.
+        /// The invalid value as it was given, or the text `null` if there was none.
         value: String,
         /// An explanation of why the value is invalid.
         message: Option<String>,
@@ -19,14 +19,16 @@ pub enum ConfigError {
         /// The option name.
         name: String,
     },
-    /// Options conflict or a value is malformed. Holds the complete message.
+    /// Config options conflict, or an option's value is malformed. The string is the complete error
+    /// message.
     #[error("{0}")]
     Invalid(String),
     /// A rule that relates several options is violated. As in Kafka, the message is prefixed with
     /// "requirement failed".
     #[error("requirement failed: {0}")]
     Requirement(String),
-    /// The request is invalid for the resource. Kafka returns `INVALID_REQUEST`.
+    /// The config change request is invalid for its resource. Kafka returns `INVALID_REQUEST` in
+    /// this case.
     #[error("{0}")]
     InvalidRequest(String),
     /// The option is set to a value that Keld does not support.
@@ -34,9 +36,9 @@ pub enum ConfigError {
     Refused {
         /// The option name.
         name: String,
-        /// The value as given (hidden when secret).
+        /// The unsupported value as it was given, or a placeholder if it is a secret.
         value: String,
-        /// The reason and the suggested alternative.
+        /// Why Keld does not support the value, and what to use instead.
         reason: String,
     },
 }

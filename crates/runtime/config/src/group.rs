@@ -23,13 +23,15 @@ impl GroupConfig {
         Self { overrides }
     }
 
-    /// Returns the effective value of a bounded option, such as `consumer.session.timeout.ms`. An
-    /// override is clamped to the broker's bounds, which may have changed since it was set.
+    /// Returns the effective value of a numeric group option, such as
+    /// `consumer.session.timeout.ms`. The group's override is clamped to the broker's minimum and
+    /// maximum, which may have changed since the override was set.
     pub fn number(&self, node: &NodeConfig, option: &str) -> Option<i32> {
         number(node, &self.overrides, option)
     }
 
-    /// `streams.rack.aware.assignment.tags`: the client tags that every member must provide.
+    /// `streams.rack.aware.assignment.tags`: the client tags that every member of the streams group
+    /// must provide for rack-aware task assignment.
     pub fn streams_tags(&self, node: &NodeConfig) -> Vec<String> {
         self.overrides.get(STREAMS_TAGS).map_or_else(
             || node.groups.streams.rack_aware_tags.clone(),
@@ -37,8 +39,8 @@ impl GroupConfig {
         )
     }
 
-    /// `streams.acceptable.recovery.lag`: the lag in records up to which a standby counts as caught
-    /// up.
+    /// `streams.acceptable.recovery.lag`: the changelog lag in records up to which a standby task
+    /// counts as caught up.
     pub fn streams_recovery_lag(&self, node: &NodeConfig) -> i64 {
         let own = self.overrides.get("streams.acceptable.recovery.lag");
         own.and_then(|text| text.trim().parse().ok())

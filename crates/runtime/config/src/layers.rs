@@ -15,7 +15,7 @@ use crate::synonyms::{broker_synonyms, listener_base_name};
 /// The sources of a broker's configuration, in increasing order of precedence.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct BrokerLayers {
-    /// `server.properties` and the command line's overrides.
+    /// The broker's static options: `server.properties` and the overrides from the command line.
     pub static_properties: Properties,
     /// Dynamic cluster-wide defaults (the broker resource with an empty name).
     pub dynamic_default: BTreeMap<String, String>,
@@ -24,7 +24,7 @@ pub struct BrokerLayers {
 }
 
 impl BrokerLayers {
-    /// Creates layers with only static options.
+    /// Creates a broker configuration that has only static options and no dynamic ones.
     pub fn new(static_properties: Properties) -> Self {
         Self { static_properties: with_node_id(static_properties), ..Self::default() }
     }
@@ -49,8 +49,8 @@ impl BrokerLayers {
         NodeConfig::from_properties(&self.effective())
     }
 
-    /// Returns the layers with new dynamic options. Invalid options are skipped, because another
-    /// version may have written them to the metadata log.
+    /// Returns a copy of this broker configuration with its dynamic options replaced. Invalid
+    /// options are skipped, because another Keld version may have written them to the metadata log.
     pub fn with_dynamic(
         &self,
         dynamic_default: &BTreeMap<String, String>,
@@ -75,8 +75,9 @@ impl BrokerLayers {
     }
 }
 
-/// Validates the complete new set of per-broker or cluster-wide dynamic options against the other
-/// layers, as AlterConfigs does.
+/// Validates a change of dynamic broker options, as AlterConfigs does. The complete new set of
+/// per-broker or cluster-wide options is checked together with the rest of the broker's
+/// configuration.
 pub fn validate_broker_override(
     layers: &BrokerLayers,
     options: &BTreeMap<String, String>,

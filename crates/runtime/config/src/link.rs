@@ -22,7 +22,8 @@ const PREFIX: &str = "keld.link.";
 /// on.
 pub const CARRIED_ACLS: &str = "acls.carried";
 
-/// Client security options whose broker counterparts have another name.
+/// The security options of a cluster link that exist only for Kafka clients. The corresponding
+/// broker options have different names.
 const CLIENT_ONLY_OPTIONS: [&str; 2] = ["security.protocol", "sasl.mechanism"];
 
 /// The validated options of a cluster link, which mirrors topics from another cluster.
@@ -130,7 +131,8 @@ pub(crate) fn is_of_link(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// The definition of a link's option by its full name.
+/// Looks up the definition of a cluster link option by its full name, which includes the per-link
+/// prefix.
 pub(crate) fn link_row(name: &str) -> Option<&'static Definition> {
     row(split(name)?.1)
 }

@@ -35,9 +35,9 @@ const DESTINATION: [&str; 7] = [
     "ssl.truststore.password",
 ];
 
-/// Checks a change of the cluster-wide dynamic options from `before` to `after`. Fails if it makes
-/// a cluster link read a file, or use a file for a different server, and the node's static options
-/// do not allow that file.
+/// Checks that a change of the cluster-wide dynamic options from `before` to `after` lets cluster
+/// links use only allowed files. The node's static options must allow each file that a link newly
+/// reads, or now uses for a different server.
 pub fn validate_link_files(
     node: &BrokerLayers,
     before: &Options,

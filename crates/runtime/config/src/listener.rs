@@ -11,7 +11,7 @@ use crate::error::ConfigError;
 pub struct ListenerName(String);
 
 impl ListenerName {
-    /// Normalises a name as Kafka does: upper case, not blank.
+    /// Converts `text` to a listener name in upper case, as Kafka does. Fails if it is blank.
     pub fn normalised(text: &str) -> Result<Self, ConfigError> {
         if text.trim().is_empty() {
             return Err(ConfigError::Invalid(
@@ -38,7 +38,7 @@ impl fmt::Display for ListenerName {
 pub enum SecurityProtocol {
     /// No encryption, no authentication.
     Plaintext,
-    /// TLS.
+    /// The listener uses TLS encryption without SASL.
     Ssl,
     /// SASL without encryption.
     SaslPlaintext,
@@ -142,8 +142,8 @@ pub struct Listener {
     pub name: ListenerName,
     /// The security protocol.
     pub protocol: SecurityProtocol,
-    /// The host name or IP address. `None` binds all interfaces, or advertises the machine's host
-    /// name.
+    /// The listener's host name or IP address. With `None`, the node binds all interfaces, or
+    /// advertises the machine's host name if this is an advertised listener.
     pub host: Option<String>,
     /// The port. 0 selects any free port.
     pub port: u16,
@@ -257,7 +257,8 @@ fn check_distinct(
     Ok(())
 }
 
-/// Whether the host is an IPv4 address (`Some(true)`), an IPv6 one, or a name (`None`).
+/// Returns `Some(true)` if the listener's host is an IPv4 address, `Some(false)` if it is an IPv6
+/// address, and `None` otherwise.
 fn is_ipv4(listener: &Listener) -> Option<bool> {
     let host = listener.host.as_deref()?;
     host.parse::<IpAddr>().ok().map(|address| address.is_ipv4())

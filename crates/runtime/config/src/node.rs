@@ -51,16 +51,16 @@ use crate::support_level::Warning;
 use crate::topic::{TopicConfig, broker_defaults};
 use crate::value::{Kind, Value};
 
-/// A node's complete configuration. It satisfies all rules in `node/rules.rs`.
+/// A node's complete, validated configuration. It satisfies all rules that relate several options.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NodeConfig {
-    /// `node.id`, the same as `broker.id`.
+    /// `node.id`: this node's ID in the cluster. `broker.id` is a synonym.
     pub node_id: BrokerId,
     /// `process.roles`: whether the node is a broker, a controller or both.
     pub roles: ProcessRoles,
     /// `broker.rack`: the rack that the broker is in, if set.
     pub rack: Option<String>,
-    /// Every listener, controllers' included, in the order given.
+    /// All of the node's listeners, including the controller listeners, in the configured order.
     pub listeners: Vec<Listener>,
     /// The advertised addresses of the broker listeners.
     pub advertised_listeners: Vec<Listener>,
@@ -72,13 +72,14 @@ pub struct NodeConfig {
     pub inter_broker_listener_name: ListenerName,
     /// TLS and SASL settings.
     pub protection: NodeSecurityConfig,
-    /// `log.dirs`, else `log.dir`.
+    /// The directories that store partition logs: `log.dirs`, or `log.dir` if that is not set.
     pub log_dirs: Vec<PathBuf>,
-    /// `metadata.log.dir`, else the first of `log_dirs`.
+    /// The directory of the KRaft metadata log: `metadata.log.dir`, or the first log directory if
+    /// that is not set.
     pub metadata_log_dir: PathBuf,
     /// Whether `metadata.log.dir` is set explicitly.
     pub is_metadata_log_dir_named: bool,
-    /// Directories that get no new partitions.
+    /// `cordoned.log.dirs`: the log directories in which no new partitions are placed.
     pub cordoned_log_dirs: Vec<PathBuf>,
     /// KRaft quorum settings.
     pub quorum: QuorumConfig,
@@ -95,13 +96,13 @@ pub struct NodeConfig {
     pub cleaner: CleanerConfig,
     /// Topic creation and deletion settings.
     pub topics: TopicCreationConfig,
-    /// Sockets and connections.
+    /// The node's socket settings and connection limits.
     pub socket: SocketConfig,
     /// Request size limits and timeouts.
     pub limits: RequestLimits,
     /// Group coordinator defaults and bounds.
     pub groups: GroupDefaults,
-    /// Offset storage settings.
+    /// The settings for storing consumer groups' committed offsets.
     pub offsets: OffsetsConfig,
     /// Producer ID and transaction settings.
     pub transactions: TransactionConfig,
@@ -115,7 +116,7 @@ pub struct NodeConfig {
     pub delegation: DelegationConfig,
     /// Audit log settings. `None` if auditing is off.
     pub audit: Option<AuditConfig>,
-    /// Client quota windows.
+    /// The sampling windows over which client quotas are measured.
     pub quotas: QuotaConfig,
     /// The HTTP listeners for health checks and metrics.
     pub http: HttpConfig,

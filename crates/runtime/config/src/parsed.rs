@@ -22,7 +22,8 @@ impl Parsed {
         Self::of(definitions_of(scope), given)
     }
 
-    /// Like `new`, for the options in `definitions`.
+    /// Parses and validates the config options in `definitions`, using defaults for those that are
+    /// not given.
     pub(crate) fn of(
         definitions: impl Iterator<Item = &'static Definition>,
         given: &BTreeMap<String, String>,

@@ -13,14 +13,14 @@ use std::collections::BTreeMap;
 
 use crate::text_encoding::{InvalidText, Text, is_invisible};
 
-/// Keys and values, sorted by key.
+/// The keys and values of a Java properties file, such as `server.properties`, sorted by key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Properties(BTreeMap<String, String>);
 
 /// An error from parsing a properties file. Line numbers start at 1.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidProperties {
-    /// The whole file is unreadable.
+    /// The properties file cannot be decoded as text.
     #[error(transparent)]
     Text(#[from] InvalidText),
     /// A `\u` escape lacks its four hex digits.
@@ -39,7 +39,7 @@ pub enum InvalidProperties {
     Encoding {
         /// The number of the line on which the invalid entry begins, starting at 1.
         line: usize,
-        /// The key, decoded as far as possible.
+        /// The key of the invalid properties entry, decoded as far as possible.
         name: String,
     },
     /// A key contains an invisible character.
@@ -50,7 +50,7 @@ pub enum InvalidProperties {
     Invisible {
         /// The number of the line on which the invalid entry begins, starting at 1.
         line: usize,
-        /// The offending key.
+        /// The property key that contains the invisible character.
         name: String,
     },
 }
@@ -61,7 +61,7 @@ impl Properties {
         Self::default()
     }
 
-    /// Detects a file's encoding and parses it.
+    /// Detects the text encoding of a properties file's `bytes`, and parses the properties.
     pub fn read(bytes: Vec<u8>) -> Result<Self, InvalidProperties> {
         let text = Text::decode(bytes)?;
         Self::from_lines(&text.text, &text.guessed_lines)
@@ -112,7 +112,8 @@ impl Properties {
         self.0.remove(key)
     }
 
-    /// Applies one `key=value` of a command line (`--override`); `None` when there is no `=`.
+    /// Sets a property from a `key=value` argument of the `--override` flag. Returns `None` if
+    /// `text` has no `=`.
     pub fn set_override(&mut self, text: &str) -> Option<()> {
         let (key, value) = text.split_once('=')?;
         self.set(key.trim(), value.trim());
@@ -150,7 +151,8 @@ struct LogicalLine {
     text: String,
 }
 
-/// Joins continued lines; drops comments and empty lines.
+/// Splits a properties file into logical lines: joins lines that are continued with a backslash,
+/// and drops comments and empty lines.
 fn logical_lines(text: &str) -> Vec<LogicalLine> {
     let text = text.replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r']));

@@ -2,30 +2,35 @@
 
 use crate::parsed::Parsed;
 
-/// `keld.schema.validation` and its subject name strategies.
+/// A topic's settings for validating produced records against the Schema Registry:
+/// `keld.schema.validation` and the subject name strategies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SchemaValidation {
-    /// Whether records must decode with their schema (`structure`) or only carry a valid ID (`id`).
+    /// Whether produced records must decode with their schema (mode `structure`). If false, they
+    /// only need to carry a valid schema ID (mode `id`).
     pub is_decoded: bool,
-    /// `keld.key.subject.name.strategy`. `None` disables validation of keys.
+    /// `keld.key.subject.name.strategy`: how the Schema Registry subject for record keys is named.
+    /// `None` disables validation of keys.
     pub key: Option<SubjectNaming>,
-    /// `keld.value.subject.name.strategy`. `None` disables validation of values.
+    /// `keld.value.subject.name.strategy`: how the Schema Registry subject for record values is
+    /// named. `None` disables validation of values.
     pub value: Option<SubjectNaming>,
 }
 
 /// A subject name strategy: how a serializer derives the subject for a schema.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SubjectNaming {
-    /// By topic, such as `orders-value`.
+    /// The Schema Registry subject is named after the topic, such as `orders-value`.
     Topic,
-    /// By record name, such as `shop.Order`.
+    /// The Schema Registry subject is named after the schema's record type, such as `shop.Order`.
     Record,
-    /// By topic and record name, such as `orders-shop.Order`.
+    /// The Schema Registry subject is named after the topic and the schema's record type, such as
+    /// `orders-shop.Order`.
     TopicRecord,
 }
 
 impl SchemaValidation {
-    /// Reads the options. Returns `None` if validation is off.
+    /// Reads a topic's schema validation options. Returns `None` if validation is off.
     pub(crate) fn new(parsed: &Parsed) -> Option<Self> {
         let is_decoded = match parsed.text("keld.schema.validation") {
             "id" => false,

@@ -12,11 +12,11 @@ use keld_types::TopicName;
 /// `share.auto.offset.reset`: where a new share group starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ShareOffsetReset {
-    /// At the end of the log.
+    /// A new share group starts reading at the end of the log.
     Latest,
-    /// At the log start offset.
+    /// A new share group starts reading at the log start offset.
     Earliest,
-    /// At the first record that is at most this old.
+    /// A new share group starts reading at the first record that is at most this old.
     ByDuration(Duration),
 }
 
@@ -45,14 +45,16 @@ pub struct ShareGroupConfig {
     pub copies_dead_letters: bool,
     /// `share.retry.backoff.ms`: the redelivery backoff after the first failed delivery.
     pub retry_backoff: Duration,
-    /// `share.ordering`: at most one record per key is acquired at a time.
+    /// `share.ordering`: whether the share group delivers records with the same key in order, by
+    /// letting consumers acquire at most one of them at a time.
     pub orders_by_key: bool,
     /// `share.deliver.at.enable`: records may specify their earliest delivery time.
     pub delivers_at: bool,
 }
 
 impl ShareGroupConfig {
-    /// Resolves the settings of a group with these overrides.
+    /// Computes a share group's effective settings from the node's defaults and the group's
+    /// `overrides`.
     pub fn resolve(node: &NodeConfig, overrides: &BTreeMap<String, String>) -> Self {
         let text = |name: &str| {
             let own = overrides.get(name).map(String::as_str);

@@ -39,8 +39,9 @@ pub fn meant(scope: Scope, name: &str, value: &str) -> Option<String> {
     }
 }
 
-/// Returns the candidate with the smallest edit distance (insert, delete, replace, transpose) to
-/// `given`. The distance may be a third of its length, and at most 4. Ties go to the first.
+/// Returns the candidate whose spelling is closest to `given`, by edit distance (insert, delete,
+/// replace, transpose). The distance must not exceed a third of the length of `given`, nor 4. In a
+/// tie, the first candidate wins.
 pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let given: Vec<char> = given.chars().take(LENGTH_MAX).collect();
     let limit = (given.len() / 3).clamp(1, 4);

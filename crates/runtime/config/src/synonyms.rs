@@ -1,18 +1,20 @@
 //! Config synonyms: options that set the same value under different names, in order of precedence.
 
-/// The unit conversion from a synonym's value to the option's value.
+/// The unit conversion that is needed when one config option provides the value of another, such as
+/// `log.retention.hours` for `retention.ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Conversion {
-    /// No conversion.
+    /// Both config options use the same unit, so the value is not converted.
     Same,
-    /// Minutes to milliseconds.
+    /// Converts a config value from minutes to milliseconds.
     Minutes,
-    /// Hours to milliseconds.
+    /// Converts a config value from hours to milliseconds.
     Hours,
 }
 
 impl Conversion {
-    /// Converts a value. A non-integer counts as 0, as in Kafka.
+    /// Applies this unit conversion to the config value `text`. A value that is not an integer
+    /// counts as 0, as in Kafka.
     pub fn apply(self, text: &str) -> String {
         let scale = match self {
             Self::Same => return text.to_owned(),

@@ -4,33 +4,38 @@
 //! else is UTF-8. A line that is not valid UTF-8 is decoded as Windows-1252 and its number is
 //! recorded, so that callers can accept it in a comment or log but reject it in a value.
 
-/// Decoded text, with the lines whose encoding had to be guessed.
+/// The decoded content of a text file, and the numbers of the lines that were not UTF-8, whose
+/// encoding had to be guessed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Text {
     /// The text, without a byte-order mark.
     pub text: String,
-    /// The lines that are not UTF-8, counted from 1; they end at `\n`, `\r` or `\r\n`.
+    /// The numbers of the lines that are not valid UTF-8, starting at 1. A line ends at `\n`, `\r`
+    /// or `\r\n`.
     pub guessed_lines: Vec<usize>,
 }
 
 /// An error for input that is not text or whose encoding is uncertain.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidText {
-    /// The magic bytes identify a binary format or an unsupported encoding.
+    /// The file's first bytes identify a binary format or an unsupported text encoding, which the
+    /// string describes.
     #[error("expected a text file, but the file is {0}")]
     Other(&'static str),
-    /// The contents do not match the byte-order mark.
+    /// The file's content is not valid in the encoding that its byte-order mark declares. The
+    /// string names that encoding.
     #[error("the file has a {0} byte-order mark but is not valid {0}: save it as UTF-8")]
     Broken(&'static str),
     /// A line is not valid UTF-8.
     #[error("line {line} is not valid UTF-8: save the file as UTF-8")]
     Guessed {
-        /// The line number, starting at 1.
+        /// The number of the line that is not valid UTF-8, starting at 1.
         line: usize,
     },
 }
 
-/// The magic bytes and descriptions of formats that users pass by mistake.
+/// The magic bytes and descriptions of file formats that users may pass by mistake where a text
+/// file is expected.
 const NON_TEXT_FORMATS: [(&[u8], &str); 8] = [
     (b"\x1f\x8b", "compressed by gzip"),
     (b"\x28\xb5\x2f\xfd", "compressed by zstd"),

@@ -11,7 +11,8 @@ use crate::listener::SecurityProtocol;
 use crate::parsed::Parsed;
 use crate::properties::Properties;
 
-/// The allowlist of OAuth provider URLs. In Kafka this is a Java system property.
+/// The name of the option that lists the allowed OAuth provider URLs. In Kafka this is a Java
+/// system property.
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 /// The option that names the JWT claim holding the user's groups.
 const GROUPS_CLAIM: &str = "keld.oauthbearer.groups.claim.name";
@@ -80,7 +81,8 @@ pub enum ClientAuth {
 /// TLS options of a client or a listener.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SslOptions {
-    /// This side's certificate and private key.
+    /// The keystore with the certificate and private key that this client or listener presents to
+    /// its peers.
     pub keystore: StoreOptions,
     /// The trusted CA certificates.
     pub truststore: StoreOptions,
@@ -88,7 +90,7 @@ pub struct SslOptions {
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`: the enabled TLS versions.
     pub protocols: Vec<String>,
-    /// `ssl.cipher.suites`. Empty enables all safe suites.
+    /// `ssl.cipher.suites`: the enabled TLS cipher suites. An empty list enables all safe suites.
     pub cipher_suites: Vec<String>,
     /// Whether host names are verified (`ssl.endpoint.identification.algorithm` is not empty).
     pub checks_host_names: bool,
@@ -186,9 +188,10 @@ pub struct TokenOptions {
 pub struct SaslOptions {
     /// `sasl.enabled.mechanisms`: the SASL mechanisms that the listener accepts.
     pub mechanisms: Vec<String>,
-    /// `<mechanism>.sasl.jaas.config`, by mechanism.
+    /// The listener's JAAS configuration (`<mechanism>.sasl.jaas.config`) for each SASL mechanism.
     pub logins: BTreeMap<String, Secret>,
-    /// `connections.max.reauth.ms`, by mechanism. 0 disables reauthentication.
+    /// `connections.max.reauth.ms` for each SASL mechanism: the time after which a client must
+    /// reauthenticate. 0 disables reauthentication.
     pub reauth_max_ms: BTreeMap<String, i64>,
     /// `sasl.server.max.receive.size`: the largest message accepted from a client before it has
     /// authenticated, in bytes.

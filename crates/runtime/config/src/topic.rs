@@ -22,9 +22,9 @@ pub struct CleanupPolicy {
 /// `message.timestamp.type`: the source of record timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TimestampType {
-    /// The producer's timestamp.
+    /// Records keep the timestamp that the producer set.
     CreateTime,
-    /// The broker's time at the append.
+    /// Records get the broker's time at which they are appended to the log.
     LogAppendTime,
 }
 
@@ -33,15 +33,15 @@ pub enum TimestampType {
 pub enum TopicCompression {
     /// Batches are stored with the codec that the producer used.
     Producer,
-    /// Not compressed.
+    /// The broker stores the topic's batches uncompressed.
     Uncompressed,
-    /// gzip at this level.
+    /// The broker stores the topic's batches compressed with gzip, at this level.
     Gzip(i32),
-    /// Snappy.
+    /// The broker stores the topic's batches compressed with Snappy.
     Snappy,
-    /// LZ4 at this level.
+    /// The broker stores the topic's batches compressed with LZ4, at this level.
     Lz4(i32),
-    /// Zstandard at this level.
+    /// The broker stores the topic's batches compressed with Zstandard, at this level.
     Zstd(i32),
 }
 
@@ -64,9 +64,10 @@ pub enum Durability {
 /// The replicas to which the replication throttle applies.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ThrottledReplicas {
-    /// All replicas (`*`).
+    /// The replication throttle applies to all replicas of the topic (`*`).
     All,
-    /// The listed partition and broker pairs. May be empty.
+    /// The replication throttle applies only to these replicas, given as partition and broker. The
+    /// list may be empty.
     Listed(Vec<(PartitionIndex, BrokerId)>),
 }
 
@@ -75,7 +76,7 @@ pub enum ThrottledReplicas {
 pub struct TopicConfig {
     /// `cleanup.policy`: whether old records are deleted, compacted or both.
     pub cleanup_policy: CleanupPolicy,
-    /// `compression.type` with its level.
+    /// `compression.type`: the codec and level with which the broker stores the topic's batches.
     pub compression: TopicCompression,
     /// `delete.retention.ms`: how long a tombstone stays readable after compaction first processes
     /// it.
@@ -115,11 +116,13 @@ pub struct TopicConfig {
     pub min_insync_replicas: i32,
     /// `preallocate`: whether new segment files are allocated at their full size.
     pub preallocate: bool,
-    /// `retention.bytes`; −1 is unlimited.
+    /// `retention.bytes`: the size of a partition above which its oldest segments are deleted. −1
+    /// is unlimited.
     pub retention_bytes: i64,
-    /// `retention.ms`; −1 is unlimited.
+    /// `retention.ms`: the age after which log segments are deleted. −1 is unlimited.
     pub retention_ms: i64,
-    /// `segment.bytes`, or `internal.segment.bytes` where set.
+    /// `segment.bytes`: the size at which a log segment rolls. `internal.segment.bytes` overrides
+    /// it if set.
     pub segment_bytes: i32,
     /// `segment.index.bytes`: the maximum size of a segment's index file.
     pub segment_index_bytes: i32,
@@ -146,7 +149,8 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// How long a segment may stay active: the compaction lag bounds it for compacted topics.
+    /// The age in milliseconds at which the active segment rolls. It is `segment.ms`, capped at
+    /// `max.compaction.lag.ms` for compacted topics.
     pub fn max_segment_ms(&self) -> i64 {
         if self.cleanup_policy.compact && self.max_compaction_lag_ms > 0 {
             self.max_compaction_lag_ms.min(self.segment_ms)
@@ -155,7 +159,8 @@ impl TopicConfig {
         }
     }
 
-    /// Kafka's defaults, for tests and tools that have no node.
+    /// Returns a topic configuration with Kafka's defaults, for tests and tools that have no node
+    /// configuration.
     pub fn kafka_defaults() -> Self {
         let parsed = Parsed::new(Scope::Topic, &BTreeMap::new())
             .expect("the defaults of the table are valid, which a test checks");

@@ -5,52 +5,54 @@ use crate::listener::HostPort;
 use crate::value::Value;
 use crate::voters::{parse_bootstrap_servers, parse_voters};
 
-/// A check on one value. `Display` gives the form used in documents.
+/// A constraint on the value of a config option. `Display` formats it for the configuration
+/// reference.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Validator {
-    /// Anything of the right type.
+    /// The config option accepts any value of its type.
     Any,
-    /// A number of at least `min` and, where given, at most `max`.
+    /// The config value must be a number of at least `min`, and of at most `max` if that is set.
     Range {
-        /// Smallest value.
+        /// The smallest allowed value of the config option.
         min: f64,
-        /// Largest value.
+        /// The largest allowed value of the config option, or `None` if there is no upper bound.
         max: Option<f64>,
-        /// The bounds as written, for messages (`1048576`, not `1048576.0`).
+        /// The allowed range as written in the option's definition. Error messages use it to show
+        /// `1048576` instead of `1048576.0`.
         text: &'static str,
     },
-    /// gzip's levels: 1 to 9, or −1.
+    /// The config value must be a gzip compression level: 1 to 9, or −1.
     GzipLevel,
-    /// One of these strings.
+    /// The config value must be one of these strings.
     OneOf(Vec<&'static str>),
-    /// One of these strings, ignoring case.
+    /// The config value must be one of these strings, ignoring case.
     OneOfAnyCase(Vec<&'static str>),
-    /// A list that satisfies the rule.
+    /// The config value must be a list that satisfies this `ListRule`.
     List(ListRule),
-    /// A non-empty string.
+    /// The config value must not be an empty string.
     NonEmpty,
-    /// Any value except null.
+    /// The config value must not be null.
     NonNull,
-    /// `partition:broker` pairs or `*`.
+    /// The config value must be `*` or a list of `partition:broker` pairs.
     ThrottledReplicas,
-    /// `id@host:port` entries.
+    /// The config value must list KRaft voters as `id@host:port` entries.
     Voters,
-    /// `host:port` entries of the quorum.
+    /// The config value must list KRaft controller addresses as `host:port` entries.
     Endpoints,
-    /// `host:port` entries of the HTTP listener.
+    /// The config value must list HTTP listener addresses as `host:port` entries.
     HttpEndpoints,
-    /// A share group's offset reset strategy.
+    /// The config value must be a valid offset reset strategy for a share group.
     OffsetReset,
 }
 
-/// The constraints on a list value.
+/// The constraints on a config option whose value is a list.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ListRule {
-    /// The allowed items. Empty allows any.
+    /// The items that the config option's list may contain. If this is empty, any item is allowed.
     pub items: Vec<&'static str>,
-    /// Whether an empty list is valid.
+    /// Whether the config option may be set to an empty list.
     pub empty_allowed: bool,
-    /// Whether null is valid.
+    /// Whether the config option may be null instead of a list.
     pub null_allowed: bool,
 }
 
@@ -102,7 +104,8 @@ impl Validator {
         })
     }
 
-    /// Checks a value (`None` is null), with Kafka's message when it is not valid.
+    /// Checks the `value` of config option `name` against this constraint. `None` stands for null.
+    /// The error has Kafka's message.
     pub fn check(&self, name: &str, value: Option<&Value>) -> Result<(), ConfigError> {
         match self {
             Self::Any => Ok(()),

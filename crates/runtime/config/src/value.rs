@@ -4,31 +4,31 @@ use std::fmt;
 
 use crate::error::ConfigError;
 
-/// The type of a value, with Kafka's `ConfigDef.Type` meaning.
+/// The type of a config option's value, as in Kafka's `ConfigDef.Type`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// `true` or `false`, in any case.
+    /// The config type for `true` or `false`, in upper or lower case.
     Boolean,
-    /// Text, trimmed.
+    /// The config type for text. Surrounding whitespace is trimmed.
     String,
-    /// 32-bit integer.
+    /// The config type for a 32-bit integer.
     Int,
-    /// 16-bit integer.
+    /// The config type for a 16-bit integer.
     Short,
-    /// 64-bit integer.
+    /// The config type for a 64-bit integer.
     Long,
-    /// Floating point number.
+    /// The config type for a floating-point number.
     Double,
-    /// A comma-separated list of strings.
+    /// The config type for a comma-separated list of strings.
     List,
-    /// The name of a Java class.
+    /// The config type for the name of a Java class.
     Class,
-    /// A secret: never shown.
+    /// The config type for a secret, whose value is never shown.
     Password,
 }
 
 impl Kind {
-    /// The name as Kafka writes it in messages and documents.
+    /// The name of this config type as Kafka writes it in error messages and documentation.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -62,23 +62,23 @@ impl Kind {
 /// A value of one of Kafka's config types.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Value {
-    /// `true` or `false`.
+    /// A config value that is `true` or `false`.
     Boolean(bool),
-    /// Text.
+    /// A config value that is text.
     String(String),
-    /// 32-bit integer.
+    /// A config value that is a 32-bit integer.
     Int(i32),
-    /// 16-bit integer.
+    /// A config value that is a 16-bit integer.
     Short(i16),
-    /// 64-bit integer.
+    /// A config value that is a 64-bit integer.
     Long(i64),
-    /// Floating point number.
+    /// A config value that is a floating-point number.
     Double(f64),
-    /// A list of strings.
+    /// A config value that is a list of strings.
     List(Vec<String>),
-    /// Java class name.
+    /// A config value that is the name of a Java class.
     Class(String),
-    /// A secret.
+    /// A config value that is a secret, such as a password.
     Password(String),
 }
 

@@ -7,7 +7,7 @@ use keld_types::BrokerId;
 use crate::error::ConfigError;
 use crate::listener::HostPort;
 
-/// Reads `id@host:port` entries.
+/// Parses the `id@host:port` entries that list the voters of the KRaft quorum.
 pub(crate) fn parse_voters(
     entries: &[String],
     unroutable_allowed: bool,
@@ -41,7 +41,7 @@ pub(crate) fn parse_voters(
     Ok(voters)
 }
 
-/// Reads `host:port` entries.
+/// Parses the `host:port` entries that list the bootstrap servers of the KRaft quorum.
 pub(crate) fn parse_bootstrap_servers(entries: &[String]) -> Result<Vec<HostPort>, ConfigError> {
     let parse = |entry: &String| {
         HostPort::parse(entry).ok_or_else(|| {

@@ -10,8 +10,8 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Maximum concurrent page cache loads per process. A disk gains little from more, and other
-/// blocking work needs threads too.
+/// The maximum number of concurrent disk reads that load file ranges into the page cache, per
+/// process. A disk gains little from more, and other blocking work needs threads too.
 const READS_MAX: usize = 4;
 /// Bytes per read system call.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -54,7 +54,8 @@ impl ColdReads {
         })
     }
 
-    /// Starts loading a range in the background, unless the concurrency limit is reached.
+    /// Starts loading a range of `file` into the page cache in the background. Does nothing if the
+    /// maximum number of such loads is already running.
     pub fn prefetch(&self, file: Arc<dyn File>, position: u64, length: usize) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else { return };
         let read = move || {

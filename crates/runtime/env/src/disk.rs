@@ -38,14 +38,15 @@ pub enum FileKind {
     File,
     /// A directory.
     Directory,
-    /// Any other type, which Keld ignores.
+    /// A directory entry that is neither a regular file nor a directory. Keld ignores such entries.
     Other,
 }
 
 /// One entry of a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirEntry {
-    /// The last part of the path. Names that are not UTF-8 are converted lossily and never opened.
+    /// The entry's file name, without its directory. Names that are not UTF-8 are converted lossily
+    /// and never opened.
     pub name: String,
     /// The entry's type.
     pub kind: FileKind,
@@ -188,10 +189,11 @@ pub trait File: Send + Sync + Debug {
     /// Truncates the file to `length`, or extends it with zeros.
     fn truncate(&self, length: u64) -> io::Result<()>;
 
-    /// Reserves space without changing the length; does nothing where it is not supported.
+    /// Preallocates disk space for a range of the file, without changing the file's length. Does
+    /// nothing if the system does not support it.
     fn reserve(&self, position: u64, length: u64) -> io::Result<()>;
 
-    /// Makes the bytes (and the length) durable.
+    /// Syncs the file's content and length to disk.
     fn sync_data(&self) -> io::Result<()>;
 
     /// The descriptor for `sendfile`; `None` in the simulator.

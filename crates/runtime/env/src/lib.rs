@@ -34,15 +34,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Handles to the clock, randomness, disk, network and spawner. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Env {
-    /// Wall and monotonic time, and waiting.
+    /// The source of wall-clock time, monotonic time and timers.
     pub clock: Arc<dyn Clock>,
-    /// Random bits.
+    /// The source of random numbers.
     pub random: Arc<dyn Random>,
-    /// Files and directories.
+    /// The file system, real or simulated.
     pub disk: Arc<dyn Disk>,
-    /// Listeners and connections.
+    /// The network, real or simulated, which opens listeners and connections.
     pub network: Arc<dyn Network>,
-    /// Tasks and blocking work.
+    /// The spawner that starts async tasks and blocking work.
     pub spawn: Arc<dyn Spawn>,
 }
 

@@ -31,8 +31,9 @@ fn total(text: &str) -> Option<u64> {
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// The candidate cgroup limit files, as seen from the host and from a container, where the
-/// process's own cgroup is the root.
+/// Returns the paths of the files that may hold this process's cgroup memory limit, given its
+/// cgroup membership `groups`. The paths cover both a host and a container, in which the process's
+/// own cgroup is the root.
 fn limit_files(groups: &str) -> Vec<String> {
     let mut files = vec![
         "/sys/fs/cgroup/memory.max".to_owned(),

@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 /// A host name or IP address, and a port.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Address {
-    /// Name or address; empty means every interface when listening.
+    /// The host name or IP address. When listening, an empty string means every interface.
     pub host: String,
     /// Port; 0 when listening lets the system choose.
     pub port: u16,
@@ -41,7 +41,7 @@ pub struct Tuning {
 
 /// Opens listeners and connections.
 pub trait Network: Send + Sync + Debug {
-    /// Starts listening; the error names the address.
+    /// Opens a TCP listener on `address`. The error message includes the address.
     fn listen(&self, address: Address, backlog: u32) -> BoxFuture<io::Result<Box<dyn Listener>>>;
 
     /// Opens a TCP connection to `address`.
@@ -104,12 +104,13 @@ pub trait Stream: Send + Debug {
         read
     }
 
-    /// Hints that the reader needs at least `bytes` more, so that it is not woken for smaller
-    /// amounts (`SO_RCVLOWAT`). Call it only if the peer is certain to send that many. End of
-    /// stream still wakes the reader.
+    /// Hints that the reader cannot proceed until the given number of further bytes has arrived, so
+    /// that it is not woken for fewer (`SO_RCVLOWAT`). Call it only if the peer is certain to send
+    /// that many. The end of the stream still wakes the reader.
     fn await_bytes(&mut self, _bytes: usize) {}
 
-    /// Writes some of the slices.
+    /// Writes as much of the given byte slices as the connection accepts, and returns the number of
+    /// bytes written.
     fn poll_write(
         &mut self,
         context: &mut Context<'_>,
@@ -125,12 +126,14 @@ pub trait Stream: Send + Debug {
         length: usize,
     ) -> Poll<io::Result<usize>>;
 
-    /// Detaches the stream from its worker, so that another worker can poll it. An error closes it.
+    /// Detaches the connection from its current worker thread, so that another worker thread can
+    /// poll it. On error, the connection is closed.
     fn leave_worker(&mut self) -> io::Result<()> {
         Ok(())
     }
 
-    /// The file descriptor number, if any. The system always assigns the lowest free number.
+    /// The number of the socket's file descriptor, if it has one. The OS always assigns the lowest
+    /// free number.
     fn descriptor_number(&self) -> Option<usize> {
         None
     }

@@ -24,7 +24,8 @@ impl dyn Random {
         }
     }
 
-    /// A number in `0..bound`; `bound` 0 gives 0. The bias is below 2⁻³² for bounds below 2³².
+    /// Returns a random number in `0..bound`, or 0 if `bound` is 0. The bias is below 2⁻³² for
+    /// bounds below 2³².
     pub fn below(&self, bound: u64) -> u64 {
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }

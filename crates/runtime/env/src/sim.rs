@@ -47,7 +47,8 @@ pub struct Process {
 }
 
 impl Simulation {
-    /// Creates a simulation in which `seed` determines every event.
+    /// Creates a deterministic simulation. The random `seed` determines every event, so the same
+    /// seed repeats the same run.
     pub fn new(seed: u64) -> Self {
         let mut seeds = SplitMix::new(seed);
         let clock = SimClock::new();
@@ -91,7 +92,8 @@ impl Simulation {
         &self.net
     }
 
-    /// The number of task polls so far, which is equal for identical runs.
+    /// The number of times that the simulation has polled a task so far. Two identical runs give
+    /// the same number.
     pub fn steps(&self) -> u64 {
         self.executor.steps()
     }
@@ -127,7 +129,7 @@ impl Simulation {
 }
 
 impl Process {
-    /// The environment of this process.
+    /// The simulated process's handles to its clock, randomness, disk, network and task spawner.
     pub fn env(&self) -> &Env {
         &self.env
     }
@@ -156,7 +158,8 @@ impl Process {
         self.disk.crashed(Crash::Killed)
     }
 
-    /// Cuts the host's power. Peers get no notification, and `crash` decides what the disk keeps.
+    /// Simulates a power loss on this process's host, and returns its disk. Network peers are not
+    /// notified. `crash` decides which unsynced writes the disk keeps.
     pub fn power_off(self, crash: Crash) -> SimDisk {
         self.net.power_off(&self.host);
         self.executor.kill(self.id);

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A boxed task.
+/// A pinned, boxed future that can be sent to another thread.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
 /// Starts tasks and blocking work. In the simulator both run on its one thread.
@@ -53,6 +53,7 @@ pub trait Wakeup: Send + Sync + Debug {
     /// wait counts. Returns immediately in the simulator. Must not be called on a worker thread.
     fn wait(&self, at_most: Duration) -> bool;
 
-    /// Signals the current waiter, or the next one.
+    /// Wakes the thread that is waiting on this signal. If none is waiting, the next wait returns
+    /// immediately.
     fn ring(&self);
 }

@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use crate::url::pairs;
 
-/// Error message for a dry run on a route that cannot honour it.
+/// The error message for an HTTP request that asks for a dry run on a route that does not support
+/// one.
 pub const DRY_RUN_UNSUPPORTED: &str = "this route has no dry run, so nothing was changed: remove \
                                        `validate_only` or `dry_run` to execute the request";
 
@@ -61,7 +62,8 @@ fn form_flags(form: &str) -> Vec<(String, Value)> {
     flags.map(|(name, text)| (name, typed(text))).collect()
 }
 
-/// Collects the dry-run fields of one JSON object, duplicates included, and skips all other values.
+/// A JSON visitor that collects the top-level fields that request a dry run, such as `dry_run`,
+/// including duplicates. It skips all other fields.
 struct FlagCollector<'a>(&'a mut Vec<(String, Value)>);
 
 impl<'de> Visitor<'de> for FlagCollector<'_> {

@@ -24,7 +24,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An axum listener that keeps a reserve of file descriptors free.
+/// An axum listener that rejects new connections when the process is close to its file descriptor
+/// limit.
 #[derive(Debug)]
 pub(crate) struct ReservingListener {
     pub(crate) tls: Option<Arc<TlsAcceptor>>,

@@ -10,9 +10,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// HTTP listeners reject connections that would use the last 1/32 of the file descriptors, which is
-/// reserved for opening logs. Kafka listeners keep a larger reserve, so HTTP stays reachable when
-/// Kafka clients use up their share.
+/// The reciprocal of the fraction of file descriptors that is reserved for opening logs: HTTP
+/// listeners reject connections that would use the last 1/32. Kafka listeners keep a larger
+/// reserve, so HTTP stays reachable when Kafka clients use up their share.
 const RESERVED_PART: usize = 32;
 
 /// Size of the listen backlog.
@@ -33,7 +33,7 @@ pub struct Site {
 #[derive(Debug, thiserror::Error)]
 #[error("{option}: {error}")]
 pub struct ListenError {
-    /// The option that names the address.
+    /// The name of the config option that holds the address on which listening failed.
     pub option: &'static str,
     /// The underlying error.
     pub error: io::Error,

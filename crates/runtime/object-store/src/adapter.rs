@@ -42,20 +42,23 @@ impl Deadline {
     }
 }
 
-/// A store of the `object_store` crate, restricted to one prefix.
+/// An object store client that wraps one from the `object_store` crate and confines it to one key
+/// prefix.
 pub(crate) struct Adapter {
     store: Arc<dyn object_store::ObjectStore>,
-    /// The object store's paginated listing interface, if its server can filter a listing by a
-    /// partial name.
+    /// The object store's paginated listing interface. It is set only if the server can filter a
+    /// listing by the start of an object's name.
     pages: Option<Arc<dyn PaginatedListStore>>,
     /// The absolute location of the bucket or directory.
     root: String,
-    /// The prefix of all keys in the bucket or directory. Either empty or ending in a slash.
+    /// The prefix that is added to every object key within the bucket or directory. It is either
+    /// empty or ends in a slash.
     prefix: String,
     deadline: Deadline,
 }
 
-/// Omits the store, whose `Debug` output may have credentials.
+/// Formats the adapter without the wrapped object store client, whose `Debug` output may contain
+/// credentials.
 impl fmt::Debug for Adapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ObjectStore").field(&self.location("")).finish()

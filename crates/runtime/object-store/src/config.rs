@@ -22,26 +22,28 @@ use crate::error::{StoreError, reason};
 use crate::http_service::StoreHttp;
 use crate::store::ObjectStore;
 
-/// The maximum size of a response, which is held in memory.
+/// The maximum size in bytes of a response from the object store. The whole response is held in
+/// memory.
 const RESPONSE_BYTES_MAX: usize = 2 << 30;
 
-/// Everything that is needed to open a store.
+/// The settings for opening an object store, such as an S3 bucket.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// The kind of store, with its address and credentials.
+    /// The kind of object store, with its address and credentials.
     pub backend: Backend,
     /// The key prefix within the bucket or directory, without a slash at either end. May be empty.
     pub prefix: String,
     /// The TLS options for `https://` endpoints.
     pub tls: SslOptions,
-    /// The time limit of each operation, including its retries.
+    /// The time limit of each object store operation, including its retries.
     pub timeout: Duration,
 }
 
-/// A kind of store. An `endpoint` of `None` is the cloud provider's own.
+/// The kind of object store, with its address and credentials. An `endpoint` of `None` selects the
+/// cloud provider's standard endpoint.
 #[derive(Clone, Debug)]
 pub enum Backend {
-    /// A local directory, which is created if it is missing.
+    /// Objects are stored as files in this local directory, which is created if it is missing.
     Directory(PathBuf),
     /// Amazon S3 or a compatible store, with path-style requests.
     S3 {
@@ -55,7 +57,7 @@ pub enum Backend {
         key_id: String,
         /// The secret access key.
         secret_key: Secret,
-        /// The session token of temporary keys.
+        /// The AWS session token, if the access key is a temporary credential.
         session_token: Option<Secret>,
     },
     /// Google Cloud Storage.
@@ -81,7 +83,7 @@ pub enum Backend {
 }
 
 impl Backend {
-    /// The absolute location of the bucket or directory.
+    /// The absolute location of the object store's bucket or directory, such as `s3://bucket`.
     fn location(&self) -> String {
         match self {
             Self::Directory(root) => root.display().to_string(),
@@ -92,7 +94,8 @@ impl Backend {
     }
 }
 
-/// Opens a store without contacting it. Blocks while it reads certificates or creates a directory.
+/// Creates a client for an object store without contacting the server. Blocks while it reads
+/// certificates or creates a directory.
 pub fn open(env: &Env, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, StoreError> {
     let root = config.backend.location();
     let invalid = |reason: String| StoreError::Config(format!("{root}: {reason}"));

@@ -2,36 +2,39 @@
 
 use std::error::Error;
 
-/// The most characters of a store's error response that are shown.
+/// The maximum number of characters of an object store's error response that an error message
+/// shows.
 const DETAIL_CHARS_MAX: usize = 300;
 
-/// The reason why a store cannot be opened, or an operation failed.
+/// The reason why an object store cannot be opened, or why an operation on it failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The configuration is invalid. A retry cannot succeed.
+    /// The object store's configuration is invalid. A retry cannot succeed.
     #[error("{0}")]
     Config(String),
-    /// The store rejected the credentials, or they lack a permission.
+    /// The object store rejected the credentials, or the credentials lack a required permission.
     #[error(
         "{location}: access denied ({reason}): check the credentials, and that they may list, get, put and delete objects"
     )]
     Denied {
-        /// The absolute location of the object.
+        /// The absolute location of the object to which access was denied, such as
+        /// `s3://bucket/key`.
         location: String,
-        /// The store's status and error message.
+        /// The HTTP status and error message that the object store returned.
         reason: String,
     },
-    /// The deadline passed. A write may still take effect.
+    /// The object store operation timed out. A write may still take effect.
     #[error("{location}: the request timed out")]
     Timeout {
-        /// The absolute location of the object.
+        /// The absolute location of the object whose operation timed out, such as
+        /// `s3://bucket/key`.
         location: String,
     },
-    /// A failure other than invalid configuration, denied access or a timeout. The caller may
-    /// retry.
+    /// The object store operation failed for a reason other than invalid configuration, denied
+    /// access or a timeout. The caller may retry.
     #[error("{location}: {reason}")]
     Failed {
-        /// The absolute location of the object.
+        /// The absolute location of the object whose operation failed, such as `s3://bucket/key`.
         location: String,
         /// The network or disk error, or the store's status and error message.
         reason: String,
@@ -55,13 +58,14 @@ impl StoreError {
     }
 }
 
-/// Whether the object is missing, as opposed to its bucket.
+/// Whether `error` means that the requested object does not exist, as opposed to its whole bucket.
 pub(crate) fn is_missing_object(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::NotFound { .. })
         && !["NoSuchBucket", "ContainerNotFound"].iter().any(|code| reason(error).contains(code))
 }
 
-/// The innermost cause of an error. An error response becomes its status, code and message.
+/// Describes the innermost cause of an object store error. An HTTP error response is shown as its
+/// status, error code and message.
 pub(crate) fn reason(error: &object_store::Error) -> String {
     let first: &(dyn Error + 'static) = error;
     let causes = std::iter::successors(Some(first), |&error| error.source());

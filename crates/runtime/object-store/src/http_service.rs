@@ -22,7 +22,7 @@ const ATTEMPTS_MAX: u32 = 3;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// The HTTP client of one store.
+/// The HTTP client that sends the requests to one object store.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreHttp {
     pub(crate) client: HttpClient,

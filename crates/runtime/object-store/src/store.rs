@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use crate::error::StoreError;
 
-/// The objects below one location. Keys are relative to it, with `/` as the separator.
+/// A client for the objects in one bucket, prefix or directory. Keys are relative to that location,
+/// with `/` as the separator.
 ///
 /// A successful write is atomic and durable. A failed one may still have taken effect.
 #[async_trait]
@@ -19,7 +20,8 @@ pub trait ObjectStore: Send + Sync + Debug {
     /// Creates or replaces an object.
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError>;
 
-    /// Creates an object. Returns false if it exists, possibly from an earlier attempt of this call.
+    /// Creates the object `key` unless it already exists, and returns whether it was created. An
+    /// existing object may come from an earlier attempt of this same call.
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError>;
 
     /// Starts a multipart upload, for an object that is too large to hold in memory.
@@ -37,7 +39,8 @@ pub trait ObjectStore: Send + Sync + Debug {
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
 }
 
-/// A multipart upload. Cloud stores keep the parts of one that is neither completed nor aborted.
+/// A multipart upload to an object store. If it is neither completed nor aborted, cloud stores keep
+/// the parts uploaded so far.
 #[async_trait]
 pub trait Upload: Send + Debug {
     /// Appends a part. Cloud stores require at least 5 MiB in every part but the last.
@@ -50,10 +53,10 @@ pub trait Upload: Send + Debug {
     async fn abort(self: Box<Self>) -> Result<(), StoreError>;
 }
 
-/// An entry of a listing.
+/// The name and size of one object in an object store's directory listing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ObjectInfo {
-    /// The name within the listed directory.
+    /// The object's name, relative to the listed directory.
     pub name: String,
     /// The object's size in bytes.
     pub bytes: u64,

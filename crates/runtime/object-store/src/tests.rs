@@ -29,8 +29,8 @@ fn s3(endpoint: &str) -> Backend {
     }
 }
 
-/// Runs `test` against a server that sends these statuses and bodies in order, and then stalls.
-/// Returns the head of each request.
+/// Runs `test` against a mock HTTP server that responds with the given statuses and bodies in
+/// order, and then stops responding. Returns the request line and headers of each request.
 fn scripted<F>(
     backend: Backend,
     responses: Vec<(u16, String)>,

@@ -22,7 +22,8 @@ pub use rules::{Action, AuthorizerConfig, CompiledAcls, Refusal, ResolvedPrincip
 
 /// The only valid resource name for [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// The principal type of groups from an identity provider's token.
+/// The principal type of the groups that an identity provider's token lists for a user, as in
+/// `Group:name`.
 pub const GROUP: &str = "Group";
 /// The principal type of roles, as in `Role:name`. A role's ACLs apply to every principal that is
 /// granted the role.

@@ -19,12 +19,13 @@ impl fmt::Debug for TokenKey {
 }
 
 impl TokenKey {
-    /// Creates the key from the option's value.
+    /// Creates the master key for delegation tokens from the value of
+    /// `delegation.token.secret.key`.
     pub fn new(secret: &str) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA512, secret.as_bytes()))
     }
 
-    /// Computes a token's HMAC.
+    /// Computes the HMAC of the delegation token `token_id`, which is the token's secret.
     pub fn secret_of(&self, token_id: &str) -> Vec<u8> {
         hmac::sign(&self.0, token_id.as_bytes()).as_ref().to_vec()
     }

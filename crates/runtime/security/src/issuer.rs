@@ -30,7 +30,7 @@ mod extension {
 /// The reason a certificate could not be issued.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IssueError {
-    /// The key is not a PKCS#8 P-256 private key.
+    /// The certificate authority's key is not a P-256 private key in PKCS#8 format.
     #[error("the key is not a PKCS#8 P-256 private key")]
     Key,
     /// The system's random number generator failed.
@@ -57,9 +57,9 @@ pub struct Request<'a> {
 /// A private key and its certificate, PEM-encoded.
 #[derive(Clone, PartialEq, Eq)]
 pub struct IssuedCertificate {
-    /// The `PRIVATE KEY` block.
+    /// The private key as a PEM `PRIVATE KEY` block.
     pub key: String,
-    /// The `CERTIFICATE` block.
+    /// The certificate as a PEM `CERTIFICATE` block.
     pub certificate: String,
 }
 

@@ -13,7 +13,8 @@ const TOKEN_BYTES_MAX: usize = 64 * 1024;
 /// Settings for validating a JWT's claims.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JwtValidationConfig {
-    /// `sasl.oauthbearer.expected.issuer`. `None` accepts any issuer.
+    /// `sasl.oauthbearer.expected.issuer`: the issuer that a JWT must name. `None` accepts any
+    /// issuer.
     pub issuer: Option<String>,
     /// `sasl.oauthbearer.expected.audience`: the token must name one of these. Empty accepts any.
     pub audiences: Vec<String>,
@@ -21,7 +22,8 @@ pub struct JwtValidationConfig {
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the claim that holds the user's groups.
     pub groups_claim: String,
-    /// `sasl.oauthbearer.clock.skew.seconds`, in milliseconds.
+    /// `sasl.oauthbearer.clock.skew.seconds` converted to milliseconds: the clock difference that
+    /// is tolerated when a JWT's validity period is checked.
     pub clock_skew_ms: i64,
 }
 
@@ -78,7 +80,7 @@ impl JsonWebKeySet {
         Ok(Self(known))
     }
 
-    /// Whether the token's `kid` is missing from this key set.
+    /// Whether the JWT `token` names a signing key (`kid`) that is missing from this key set.
     pub fn lacks_key_of(&self, token: &str) -> bool {
         let header = token.split('.').next().filter(|_| token.len() <= TOKEN_BYTES_MAX);
         let header = header.and_then(json);
@@ -175,8 +177,8 @@ fn check_claims(
     Ok(TokenOwner { user: user.to_owned(), groups: groups(claims, &rules.groups_claim), until_ms })
 }
 
-/// Reads the groups claim, an array or a space-separated string. `claim` may be a nested path such
-/// as `realm_access.roles`.
+/// Reads a user's groups from the JWT claim named `claim`, which holds an array or a
+/// space-separated string. `claim` may be a nested path such as `realm_access.roles`.
 fn groups(claims: &Value, claim: &str) -> Vec<String> {
     let inner = || claim.split('.').try_fold(claims, |claims, name| claims.get(name));
     match claims.get(claim).or_else(inner) {

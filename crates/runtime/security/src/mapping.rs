@@ -6,7 +6,8 @@
 
 use regex::Regex;
 
-/// An ordered list of principal mapping rules.
+/// The parsed `ssl.principal.mapping.rules`: an ordered list of rules that map a client
+/// certificate's subject to a user name.
 #[derive(Clone, Debug)]
 pub struct MappingRules {
     text: String,

@@ -10,11 +10,11 @@ use crate::pkcs8;
 /// A DER-encoded private key.
 #[derive(Clone, PartialEq, Eq)]
 pub enum PrivateKey {
-    /// `PRIVATE KEY`: PKCS #8.
+    /// A private key in PKCS #8 format, from a PEM block labelled `PRIVATE KEY`.
     Pkcs8(Vec<u8>),
-    /// `RSA PRIVATE KEY`: PKCS #1.
+    /// An RSA key in PKCS #1 format, from a PEM block labelled `RSA PRIVATE KEY`.
     Rsa(Vec<u8>),
-    /// `EC PRIVATE KEY`: SEC 1.
+    /// An elliptic curve key in SEC 1 format, from a PEM block labelled `EC PRIVATE KEY`.
     Ec(Vec<u8>),
 }
 
@@ -30,22 +30,22 @@ pub enum InvalidPem {
     /// The text has no PEM block.
     #[error("not in PEM format: no -----BEGIN line found")]
     NoBlock,
-    /// The text has no block of the expected type.
+    /// The text has no PEM block of the expected type.
     #[error("expected a {wanted}, but found {found}")]
     Missing {
-        /// The expected block type.
+        /// The type of PEM block that was expected.
         wanted: &'static str,
-        /// The labels of the blocks that are present.
+        /// The labels of the PEM blocks that the text contains instead.
         found: String,
     },
-    /// A block is truncated or corrupt.
+    /// A PEM block is truncated or corrupt.
     #[error("PEM block {number} ({label}) {reason}")]
     Damaged {
-        /// The block's position, starting at 1.
+        /// The position of the damaged block among the text's PEM blocks, starting at 1.
         number: usize,
-        /// The block's label.
+        /// The label of the damaged PEM block, such as `CERTIFICATE`.
         label: String,
-        /// A description of the problem.
+        /// A description of the damage to the PEM block.
         reason: &'static str,
     },
     /// The text has more than one private key.

@@ -104,7 +104,8 @@ fn next_bag<'a>(bags: &mut Der<'a>) -> Option<(u8, &'a [u8])> {
     Some((kind, bag.take(tag::CONTEXT_0)?.content))
 }
 
-/// Verifies the file's MAC with `password`. Returns `None` if the MAC is malformed or unsupported.
+/// Verifies a PKCS#12 file's integrity check (MAC) with `password`, and returns whether it matches.
+/// Returns `None` if the MAC is malformed or unsupported.
 fn mac_matches(mut seal: Der<'_>, content: &[u8], password: &str) -> Option<bool> {
     let mut signature = seal.within(tag::SEQUENCE)?;
     let method = signature.within(tag::SEQUENCE)?.take(tag::OID)?.content;

@@ -19,7 +19,7 @@ const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 /// The reason a key or keystore could not be decrypted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecryptError {
-    /// No password was given.
+    /// The key or keystore is encrypted, but no password was given.
     #[error("is encrypted, but no password is set")]
     NoPassword,
     /// The MAC, padding or decrypted key is invalid, which indicates a wrong password.
@@ -51,7 +51,8 @@ pub(crate) fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, DecryptErro
     if is_key { Ok(key) } else { Err(DecryptError::WrongPassword) }
 }
 
-/// Decrypts with the scheme in the `AlgorithmIdentifier` `method`.
+/// Decrypts a key or keystore entry with a password. `method` is the DER `AlgorithmIdentifier` that
+/// names the encryption scheme.
 pub(crate) fn decrypt_by(
     mut method: Der<'_>,
     encrypted: &[u8],

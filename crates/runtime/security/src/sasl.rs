@@ -74,8 +74,8 @@ pub trait CredentialStore {
     /// Generates a fresh, unpredictable nonce.
     fn nonce(&self) -> String;
 
-    /// A secret that is constant for the life of the process. Used to fake credentials of unknown
-    /// users.
+    /// Returns a secret that stays constant for the life of the process. Fake SCRAM credentials for
+    /// unknown users are derived from it.
     fn secret(&self) -> [u8; 32];
 }
 
@@ -84,7 +84,8 @@ pub trait CredentialStore {
 pub struct AuthenticatedUser {
     /// The user's name.
     pub user: String,
-    /// The user's groups, if the token lists any.
+    /// The user's groups according to the OAuth token. Empty if there is no such token or it lists
+    /// none.
     pub groups: Vec<String>,
     /// The credential's expiry in Unix milliseconds, if it expires.
     pub until_ms: Option<i64>,
@@ -101,9 +102,11 @@ impl AuthenticatedUser {
 /// The server's next step after a SASL message from the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Send this challenge and wait for another message.
+    /// The SASL exchange continues: the server sends these challenge bytes and waits for the
+    /// client's next message.
     Go(Vec<u8>),
-    /// Send this final message. Authentication succeeded.
+    /// SASL authentication succeeded as this user. The server sends these bytes as its final
+    /// message.
     Done(Vec<u8>, AuthenticatedUser),
 }
 
@@ -111,20 +114,21 @@ pub enum Step {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Denied {
-    /// The full reason, for the log.
+    /// The full reason why authentication failed, for the server's log.
     pub reason: String,
-    /// The message for the client, if any. Most reasons would help an attacker guess credentials.
+    /// The error message that the client may see, if any. Most reasons are withheld, because they
+    /// would help an attacker guess credentials.
     pub told: Option<String>,
 }
 
 impl Denied {
-    /// A failure whose reason may be sent to the client.
+    /// Creates an authentication failure whose reason may be sent to the client.
     pub(crate) fn told(reason: impl Into<String>) -> Self {
         let reason = reason.into();
         Self { told: Some(reason.clone()), reason }
     }
 
-    /// A failure whose reason is only logged.
+    /// Creates an authentication failure whose reason is logged, but not sent to the client.
     pub(crate) fn hidden(reason: impl Into<String>) -> Self {
         Self { reason: reason.into(), told: None }
     }

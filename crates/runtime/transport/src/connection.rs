@@ -20,7 +20,8 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
-/// Capacity of the request queue. Further callers wait.
+/// The maximum number of requests that are queued for sending on one connection. Further callers
+/// wait.
 const QUEUE_REQUESTS: usize = 64;
 
 /// A handle to an outbound connection. Clones share it, and it closes when the last is dropped.
@@ -39,7 +40,8 @@ pub struct ConnectionSettings {
     pub response_bytes_max: usize,
 }
 
-/// The reason a request got no response. Does not name the peer, which the caller knows.
+/// The reason why a request to another node got no response. The error omits the node's address,
+/// which the caller knows.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
     /// The connection closed. The peer may or may not have processed the request.

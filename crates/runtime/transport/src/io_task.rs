@@ -18,8 +18,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Maximum buffers per vectored write.
 const WRITE_PARTS: usize = 64;
-/// Receiving a response of at most this many bytes frees the large read buffer that earlier, larger
-/// responses needed.
+/// The response size in bytes up to which a response counts as small. Receiving a small response
+/// frees the large read buffer that earlier responses needed.
 const SHORT_BYTES: usize = 64 << 10;
 
 const CLOSED: &str = "closed by the peer";
@@ -37,11 +37,12 @@ pub(crate) struct Outgoing {
 #[derive(Debug)]
 pub(crate) struct CloseState {
     pub(crate) peer: Address,
-    /// The reason the I/O task ended.
+    /// The reason why the connection's I/O task ended, or `None` while it is running.
     pub(crate) ended: Mutex<Option<String>>,
     /// Whether the connection closed because TLS or SASL authentication failed.
     pub(crate) is_refused: AtomicBool,
-    /// Cancelled when a caller times out, which fails all pending requests.
+    /// The token that is cancelled when a caller's request times out. Cancelling it fails all
+    /// pending requests on the connection.
     pub(crate) given_up: CancellationToken,
 }
 
@@ -70,9 +71,9 @@ pub(crate) struct Task {
     last_answer: usize,
 }
 
-/// The reason the I/O task ends.
+/// The reason why a connection's I/O task ends.
 enum End {
-    /// All handles were dropped and no request is pending.
+    /// The connection is no longer needed: all its handles were dropped and no request is pending.
     Unused,
     Failed(String),
 }
@@ -198,8 +199,8 @@ impl Task {
         }
     }
 
-    /// With no request pending, only watches for the connection closing. No read buffer is
-    /// reserved, so the last response's memory can be reused for the next one.
+    /// Polls a connection that has no pending request, only to detect that it closes. No read
+    /// buffer is reserved, so the last response's memory can be reused for the next one.
     fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<String> {
         match self.stream.poll_read(context, &mut [0]) {
             Poll::Pending => Poll::Pending,

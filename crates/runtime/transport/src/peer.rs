@@ -181,7 +181,8 @@ impl Peer {
         Ok(self.connection().await?.versions(api))
     }
 
-    /// The versions of a feature that the node supports, according to ApiVersions.
+    /// The range of levels that the remote node supports for the cluster feature `name`, according
+    /// to its ApiVersions response.
     pub async fn supported_feature(&self, name: &str) -> Result<Option<VersionRange>, PeerError> {
         Ok(self.connection().await?.supported_feature(name))
     }
@@ -257,7 +258,8 @@ impl Peer {
         }
     }
 
-    /// Returns the connection if it is alive, or an error during the reconnect backoff.
+    /// Returns the current connection if it is alive, or `None` if a new one is needed. Fails while
+    /// the reconnect backoff has not elapsed.
     fn alive(&self) -> Result<Option<Connection>, PeerError> {
         let state = self.state();
         if let Some(connection) = state.connection.as_ref().filter(|known| known.is_alive()) {

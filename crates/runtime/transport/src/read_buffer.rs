@@ -7,14 +7,15 @@
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_wire::{FRAME_LENGTH_BYTES, FrameError, frame_length};
 
-/// Initial buffer size. An idle connection has no buffer.
+/// The initial size of a connection's read buffer in bytes. An idle connection has no buffer.
 const FIRST_BYTES: usize = 8 * 1024 - SPARE_BYTES;
 /// The maximum number of bytes per socket read while many small frames arrive in a row.
 const BURST_BYTES: usize = 64 * 1024;
-/// Buffers up to this size are kept when they run empty.
+/// The largest capacity in bytes at which an empty read buffer is kept for reuse instead of being
+/// freed.
 const KEPT_BYTES: usize = 1024 * 1024;
-/// Extra space after the end of a frame. A short read shows that the socket is drained, whereas a
-/// full read needs another system call to find out.
+/// The extra bytes of read buffer beyond the end of the expected frame. They let a short read show
+/// that the socket is drained. A read that fills the buffer needs another system call to find out.
 const SPARE_BYTES: usize = 512;
 
 /// A read buffer that splits received bytes into length-prefixed frames.
@@ -56,7 +57,8 @@ impl ReadBuffer {
         Some(i16::from_be_bytes([key[0], key[1]]))
     }
 
-    /// The buffer size wanted for the next read.
+    /// The size in bytes that the read buffer should have for the next socket read, including the
+    /// data that it already holds.
     #[inline]
     pub fn target(&self) -> usize {
         let filled = self.buffer.len();
@@ -86,7 +88,8 @@ impl ReadBuffer {
         (&mut self.buffer, self.limit)
     }
 
-    /// Adapts the read size after a read of `bytes`.
+    /// Records that a socket read returned `bytes` bytes. If the read filled the buffer, later
+    /// reads are made larger, up to a limit.
     #[inline]
     pub fn received(&mut self, bytes: usize) {
         if bytes >= self.limit {
@@ -115,7 +118,8 @@ impl ReadBuffer {
         self.buffer.len()
     }
 
-    /// Bytes still missing from the next frame, or zero if its length is unknown.
+    /// The number of bytes that must still arrive to complete the next frame. Zero if the frame's
+    /// length is not known yet.
     #[inline]
     pub fn missing(&self) -> usize {
         self.wanted.saturating_sub(self.buffer.len())

@@ -22,13 +22,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// The `SaslHandshake` version to send. Every broker with SASL has supported it, and the
-/// `SaslAuthenticate` version in use, for years, so ApiVersions is skipped.
+/// The version of the `SaslHandshake` request to send. It is not negotiated with ApiVersions,
+/// because brokers have supported it for years, as they have the `SaslAuthenticate` version in use.
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 1;
 /// Maximum size of a response during authentication.
 const RESPONSE_BYTES_MAX: usize = 512 * 1024;
-/// Maximum size of a token file.
+/// The maximum size of an OAuth token file, in bytes.
 const TOKEN_BYTES_MAX: u64 = 64 * 1024;
 /// Limit on SaslAuthenticate round trips. The supported mechanisms need at most two.
 const ROUNDS_MAX: usize = 4;
@@ -115,7 +115,8 @@ impl SaslClient {
         Ok(ClientCredentials::OAuthBearer { token })
     }
 
-    /// Authenticates `stream`. Returns when to stop using it, if the session expires.
+    /// Authenticates the connection `stream` with SASL. If the SASL session expires, returns the
+    /// time at which to stop using the connection.
     pub(crate) async fn log_in(&self, stream: &mut dyn Stream) -> io::Result<Option<Monotonic>> {
         let login = self.login().await?;
         let mechanism = login.mechanism();
@@ -166,7 +167,8 @@ impl SaslClient {
     }
 }
 
-/// Sends requests one at a time on a raw stream.
+/// A minimal Kafka client for the SASL exchange, which sends one request at a time directly on a
+/// connection.
 struct RawClient<'a> {
     stream: &'a mut dyn Stream,
     receive: ReadBuffer,

@@ -7,7 +7,8 @@ use keld_env::{Address, BoxFuture, Env, Listener, Network, Stream};
 use std::io;
 use std::sync::Arc;
 
-/// A network that secures outbound connections. Listeners are passed through unchanged.
+/// A network wrapper that applies TLS and SASL to outbound connections. Listeners are passed
+/// through unchanged.
 #[derive(Debug)]
 struct SecureNetwork {
     env: Env,
@@ -32,7 +33,9 @@ pub fn protected(env: &Env, options: &ConnectionProtection) -> Result<Env, Inval
     Ok(over(env, Ok(Arc::new(SecurityLayers { tls, sasl_client }))))
 }
 
-/// Like [`protected`], but invalid options are reported by each connection attempt.
+/// Returns `env` with a network that applies TLS and SASL to outbound connections. Unlike
+/// [`protected`], it does not fail on invalid options: each connection attempt reports them
+/// instead.
 pub fn protected_later(env: &Env, options: &ConnectionProtection) -> Env {
     protected(env, options).unwrap_or_else(|error| over(env, Err(error)))
 }

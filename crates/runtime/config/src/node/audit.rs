@@ -11,13 +11,13 @@ pub struct AuditConfig {
     pub file: Option<PathBuf>,
     /// `keld.audit.topic.enable`: whether the audit log is written to the topic `_keld_audit`.
     pub to_topic: bool,
-    /// Whether to log requests that change cluster state.
+    /// Whether the audit log records requests that change cluster state.
     pub changes: bool,
-    /// Whether to log denied operations.
+    /// Whether the audit log records operations that were denied.
     pub refusals: bool,
-    /// Whether to log successful and failed authentications.
+    /// Whether the audit log records successful and failed authentications.
     pub logins: bool,
-    /// Whether to log which principals read and write which resources.
+    /// Whether the audit log records which principals read and write which resources.
     pub uses: bool,
 }
 

@@ -10,15 +10,17 @@ pub struct CleanerConfig {
     pub enable: bool,
     /// The number of logs compacted concurrently.
     pub threads: i32,
-    /// The total size of the deduplication buffers of all threads, in bytes.
+    /// The total size in bytes of the log cleaner's key deduplication buffers, across all cleaner
+    /// threads.
     pub dedupe_buffer_size: i64,
-    /// The maximum load factor of the deduplication buffer, from 0 to 1.
+    /// How full the log cleaner's key deduplication buffer may get, as a fraction from 0 to 1.
     pub io_buffer_load_factor: f64,
-    /// The total size of the I/O buffers of all threads, in bytes.
+    /// The total size in bytes of the log cleaner's I/O buffers, across all cleaner threads.
     pub io_buffer_size: i32,
-    /// The limit on the combined read and write throughput of all threads.
+    /// The limit on the combined read and write throughput of all log cleaner threads, in bytes per
+    /// second.
     pub io_max_bytes_per_second: f64,
-    /// The sleep time when there is nothing to compact.
+    /// How long the log cleaner sleeps when there is nothing to compact, in milliseconds.
     pub backoff_ms: i64,
 }
 
@@ -40,7 +42,8 @@ impl CleanerConfig {
         self.enable && self.threads > 0
     }
 
-    /// Checks a dynamic change of the thread count, which may at most halve or double.
+    /// Checks a dynamic change of the log cleaner's thread count from `old`. The count may at most
+    /// halve or double.
     pub(super) fn check_change(&self, old: &Self) -> Result<(), ConfigError> {
         let (before, after) = (i64::from(old.threads), i64::from(self.threads));
         let refused = if after == before {

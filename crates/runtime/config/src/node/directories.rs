@@ -11,9 +11,10 @@ use crate::text_encoding::is_invisible;
 
 /// A node's log and metadata directories.
 pub(super) struct Directories {
-    /// `log.dirs`, else `log.dir`.
+    /// The directories that store partition logs: `log.dirs`, or `log.dir` if that is not set.
     pub(super) logs: Vec<PathBuf>,
-    /// `metadata.log.dir`, else the first of `logs`.
+    /// The directory of the KRaft metadata log: `metadata.log.dir`, or the first log directory if
+    /// that is not set.
     pub(super) metadata: PathBuf,
     /// `cordoned.log.dirs`: the log directories that get no new partitions.
     pub(super) cordoned: Vec<PathBuf>,

@@ -13,7 +13,8 @@ impl NodeConfig {
     }
 }
 
-/// Rejects changes that are not allowed at runtime.
+/// Fails if the change from the node configuration `old` to `new` is not allowed while the node
+/// runs.
 fn check_change(old: &NodeConfig, new: &NodeConfig) -> Result<(), ConfigError> {
     for (name, before, after) in [
         ("num.io.threads", old.socket.num_io_threads, new.socket.num_io_threads),

@@ -306,7 +306,8 @@ fn inter_broker_listener(
     )))
 }
 
-/// `key:value` pairs, comma separated; the last colon of a pair splits it.
+/// Parses the value `text` of option `name` as comma-separated `key:value` pairs. Each pair is
+/// split at its last colon.
 pub(super) fn parse_map(name: &str, text: &str) -> Result<Vec<(String, String)>, ConfigError> {
     if text.is_empty() {
         return Ok(Vec::new());
@@ -325,7 +326,7 @@ pub(super) fn parse_map(name: &str, text: &str) -> Result<Vec<(String, String)>,
         .collect()
 }
 
-/// Fails with Kafka's "requirement failed" error unless `holds`.
+/// Fails with Kafka's "requirement failed" error and `message` if the condition `holds` is false.
 pub(super) fn require(holds: bool, message: impl FnOnce() -> String) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError::Requirement(message())) }
 }

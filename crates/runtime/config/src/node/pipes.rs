@@ -16,8 +16,8 @@ pub struct PipesConfig {
     /// `keld.pipes.folders`: the directories in which pipes (built-in connectors) may read and
     /// write files. Empty allows no file access.
     pub folders: Vec<PathBuf>,
-    /// The TLS options of pipes that listen on `https://` or `tls://`, shared with all HTTPS
-    /// listeners.
+    /// The TLS options for pipes (built-in connectors) that listen on `https://` or `tls://`. They
+    /// are the same as for the node's other HTTPS listeners.
     pub https: Option<SslOptions>,
 }
 

@@ -12,27 +12,29 @@ use crate::voters::{parse_bootstrap_servers, parse_voters};
 /// The KRaft quorum's members and timeouts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumConfig {
-    /// `controller.quorum.voters`: a static quorum; empty for a dynamic one.
+    /// `controller.quorum.voters`: the address of each controller in a static KRaft quorum, by node
+    /// ID. Empty if the quorum is dynamic.
     pub voters: BTreeMap<BrokerId, HostPort>,
-    /// Where to find the quorum when it is dynamic.
+    /// The controller addresses through which the node discovers a dynamic KRaft quorum.
     pub bootstrap_servers: Vec<HostPort>,
-    /// How long a candidate waits for votes.
+    /// How long a candidate in a KRaft leader election waits for votes, in milliseconds.
     pub election_timeout_ms: i32,
-    /// The maximum random backoff before a new election.
+    /// The maximum random backoff before a new KRaft leader election, in milliseconds.
     pub election_backoff_max_ms: i32,
     /// The time without contact to the leader after which a voter starts an election.
     pub fetch_timeout_ms: i32,
-    /// How long the leader accumulates records before it writes them.
+    /// How long the KRaft leader accumulates metadata records before it writes them, in
+    /// milliseconds.
     pub append_linger_ms: i32,
-    /// How long a request to another voter may take.
+    /// The timeout of a request to another KRaft voter, in milliseconds.
     pub request_timeout_ms: i32,
-    /// The backoff between request retries.
+    /// The backoff before a failed KRaft request is retried, in milliseconds.
     pub retry_backoff_ms: i32,
     /// Whether the controller adds itself to the voters automatically.
     pub auto_join_enable: bool,
-    /// The maximum size of a fetch response, in bytes.
+    /// The maximum size of a response to a KRaft fetch of the metadata log, in bytes.
     pub fetch_max_bytes: i32,
-    /// The maximum size of a snapshot chunk, in bytes.
+    /// The maximum size of a metadata snapshot chunk in one FetchSnapshot response, in bytes.
     pub fetch_snapshot_max_bytes: i32,
 }
 
@@ -57,26 +59,29 @@ impl QuorumConfig {
     }
 }
 
-/// The metadata log: segments, snapshots, retention.
+/// The segment, snapshot and retention settings of the KRaft metadata log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MetadataLogConfig {
-    /// The segment size in bytes. `internal.metadata.log.segment.bytes` takes precedence.
+    /// The size of a metadata log segment in bytes. `internal.metadata.log.segment.bytes`, if set,
+    /// overrides the regular option.
     pub segment_bytes: i32,
-    /// The age at which a segment is rolled.
+    /// The age at which a metadata log segment is rolled, in milliseconds.
     pub segment_ms: i64,
-    /// The combined size of log and snapshots to retain.
+    /// The combined size of the metadata log and its snapshots to retain, in bytes.
     pub retention_bytes: i64,
-    /// How long old records and snapshots are retained.
+    /// How long old metadata log segments and snapshots are retained, in milliseconds.
     pub retention_ms: i64,
-    /// Bytes of new records after which a snapshot is taken.
+    /// The bytes of new metadata records after which the node takes a metadata snapshot.
     pub max_record_bytes_between_snapshots: i64,
-    /// Time after which a snapshot is taken if there is anything new; 0 for never.
+    /// The time in milliseconds after which the node takes a metadata snapshot if there are new
+    /// records. 0 disables time-based snapshots.
     pub max_snapshot_interval_ms: i64,
-    /// How often the active controller writes a record when idle; 0 for never.
+    /// The interval in milliseconds at which an idle active controller writes a no-op record to the
+    /// metadata log. 0 disables these records.
     pub max_idle_interval_ms: i32,
-    /// The maximum batch size, in bytes.
+    /// The maximum size of a record batch in the metadata log, in bytes.
     pub max_batch_bytes: i32,
-    /// The delay before a deleted file is removed from disk.
+    /// The delay before a deleted metadata log file is removed from disk, in milliseconds.
     pub delete_delay_ms: i64,
 }
 

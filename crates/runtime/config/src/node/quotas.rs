@@ -5,18 +5,20 @@ use crate::parsed::Parsed;
 /// The sampling windows over which quotas are measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaConfig {
-    /// The window for byte-rate, request-time and connection quotas.
+    /// The sampling window over which clients' byte-rate, request-time and connection quotas are
+    /// measured.
     pub clients: QuotaWindow,
     /// The window for controller mutation quotas.
     pub controller: QuotaWindow,
 }
 
-/// A sliding window of fixed-length samples.
+/// The sliding window over which a quota's rate is measured. It consists of samples of a fixed
+/// duration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuotaWindow {
-    /// The number of samples, at least 1.
+    /// The number of samples in the quota's measurement window, at least 1.
     pub samples: u32,
-    /// The length of each sample, in seconds.
+    /// The duration of each sample in the quota's measurement window, in seconds.
     pub sample_seconds: u32,
 }
 

@@ -52,22 +52,24 @@ pub struct ReplicationConfig {
     pub num_replica_fetchers: i32,
     /// The number of replicas that move between log directories concurrently, if set.
     pub num_replica_alter_log_dirs_threads: Option<i32>,
-    /// The leader-side throttle for throttled replicas that are out of sync.
+    /// The rate limit for data that this broker sends, as leader, to throttled replicas that are
+    /// out of sync.
     pub leader_throttle: ThrottleConfig,
-    /// The follower-side throttle for throttled replicas that are out of sync.
+    /// The rate limit for data that this broker fetches, as follower, for throttled replicas that
+    /// are out of sync.
     pub follower_throttle: ThrottleConfig,
-    /// The throttle for moves between log directories.
+    /// The rate limit for moving replicas between this broker's log directories.
     pub directory_throttle: ThrottleConfig,
 }
 
 /// A byte-rate limit and its measurement window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ThrottleConfig {
-    /// The limit in bytes per second. `None` is unlimited.
+    /// The replication throttle's limit in bytes per second. `None` is unlimited.
     pub rate: Option<u64>,
-    /// The number of samples in the window.
+    /// The number of samples in the sliding window over which the throttled byte rate is measured.
     pub samples: u32,
-    /// The length of each sample, in seconds.
+    /// The duration of each sample in the throttle's measurement window, in seconds.
     pub sample_seconds: u32,
 }
 

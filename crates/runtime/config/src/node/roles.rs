@@ -1,6 +1,6 @@
 //! The roles of a node.
 
-/// A node's `process.roles`. At least one is true.
+/// A node's `process.roles`: broker, controller or both. At least one role is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessRoles {
     /// The node hosts partitions and serves clients.

@@ -32,7 +32,8 @@ pub struct LogManagerConfig {
     /// Whether the active log segment is filled with zeros beyond its last batch, which speeds up
     /// frequent small fsyncs.
     pub disk_zeros_ahead: bool,
-    /// How long a failed directory may go unreported to the controller.
+    /// `log.dir.failure.timeout.ms`: how long Kafka lets a failed log directory go unreported to
+    /// the controller before it shuts down. The option has no effect in Keld.
     pub dir_failure_timeout_ms: i64,
 }
 
@@ -93,7 +94,7 @@ pub struct SocketConfig {
     pub max_connections: i32,
     /// The maximum number of new connections per second.
     pub max_connection_creation_rate: i32,
-    /// Per-listener overrides, by lower-case listener name.
+    /// The connection settings that individual listeners override, by lower-case listener name.
     pub listeners: BTreeMap<String, ListenerConnections>,
     /// The maximum number of open connections per IP address.
     pub max_connections_per_ip: i32,
@@ -103,9 +104,11 @@ pub struct SocketConfig {
     pub connections_max_idle_ms: i64,
     /// The timeout for the TLS handshake and SASL authentication together.
     pub handshake_timeout_ms: i32,
-    /// The maximum number of concurrent handshakes.
+    /// The maximum number of connections that may be in their TLS or SASL handshake at the same
+    /// time.
     pub max_handshakes: i32,
-    /// The time within which a partly received request must complete or advance by 64 KiB.
+    /// The time in milliseconds within which a client must complete a partly sent request, or send
+    /// another 64 KiB of it.
     pub receive_timeout_ms: i32,
     /// The maximum number of open connections per principal.
     pub max_connections_per_principal: i32,
@@ -127,7 +130,7 @@ pub struct ListenerConnections {
     pub max_connections: Option<i32>,
     /// The maximum number of new connections per second, if limited.
     pub max_connection_creation_rate: Option<i32>,
-    /// The TCP congestion control algorithm, if overridden.
+    /// The TCP congestion control algorithm for this listener, if it overrides the node's setting.
     pub congestion_control: Option<String>,
 }
 
@@ -148,7 +151,7 @@ impl SocketConfig {
         })
     }
 
-    /// Reads the per-listener overrides.
+    /// Reads the per-listener connection settings (`listener.name.<name>.<option>`) from `given`.
     pub(super) fn read_listeners(&mut self, given: &Properties) -> Result<(), ConfigError> {
         for (name, value) in given.iter() {
             let Some(base) =
@@ -247,29 +250,34 @@ impl RequestLimits {
     }
 }
 
-/// The default of a group option and the bounds for overrides.
+/// The broker's default for a numeric group option, and the minimum and maximum that an individual
+/// group may set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupRange {
-    /// The value for groups without an override.
+    /// The option's value for groups that do not set their own.
     pub default: i32,
-    /// The smallest allowed override.
+    /// The smallest value that an individual group may set for the option.
     pub min: i32,
-    /// The largest allowed override.
+    /// The largest value that an individual group may set for the option.
     pub max: i32,
 }
 
 /// Broker-level group defaults and the bounds for per-group overrides.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupDefaults {
-    /// Shortest session timeout of a classic member.
+    /// The shortest session timeout that a member of a classic consumer group may request, in
+    /// milliseconds.
     pub min_session_timeout_ms: i32,
-    /// Longest session timeout of a classic member.
+    /// The longest session timeout that a member of a classic consumer group may request, in
+    /// milliseconds.
     pub max_session_timeout_ms: i32,
-    /// How long an empty classic group waits for more members.
+    /// How long the coordinator waits for more members to join a new or empty classic group before
+    /// the first rebalance, in milliseconds.
     pub initial_rebalance_delay_ms: i32,
     /// The maximum number of members in a classic group.
     pub max_size: i32,
-    /// How long coordinator records are accumulated before a write. −1 adapts to the load.
+    /// How long the group coordinator accumulates records before it writes them, in milliseconds.
+    /// With −1, the time adapts to the load.
     pub append_linger_ms: i32,
     /// `group.coordinator.threads`: Kafka's group coordinator thread count. Keld parses it but does
     /// not size its thread pools by it.
@@ -285,24 +293,27 @@ pub struct GroupDefaults {
 /// Broker-level settings for streams groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StreamsGroupDefaults {
-    /// Whether the streams protocol is enabled.
+    /// Whether the rebalance protocol for Kafka Streams groups is enabled.
     pub is_offered: bool,
-    /// The maximum number of members per group.
+    /// The maximum number of members in a streams group.
     pub max_size: i32,
-    /// The default client tags for rack-aware assignment.
+    /// The client tags used for rack-aware task assignment in streams groups that do not set their
+    /// own.
     pub rack_aware_tags: Vec<String>,
-    /// The lag in records up to which a standby counts as caught up.
+    /// The changelog lag in records up to which a standby task of a streams group counts as caught
+    /// up.
     pub acceptable_recovery_lag: i64,
 }
 
 /// Broker-level settings for KIP-848 consumer groups.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerGroupDefaults {
-    /// Whether the consumer protocol is enabled.
+    /// Whether the KIP-848 `consumer` rebalance protocol is enabled.
     pub is_offered: bool,
-    /// The maximum number of members per group.
+    /// The maximum number of members in a KIP-848 consumer group.
     pub max_size: i32,
-    /// Names of assignors, the default first.
+    /// The names of the server-side partition assignors that consumer groups may use. The first is
+    /// the default.
     pub assignors: Vec<&'static str>,
     /// Whether a non-empty classic group can be upgraded to a consumer group.
     pub allows_upgrade: bool,
@@ -344,7 +355,8 @@ impl ConsumerGroupDefaults {
     }
 }
 
-/// The bounded group options, as (option, broker option prefix, broker option suffix).
+/// The numeric group options that have a broker-level minimum and maximum. Each entry holds the
+/// group option's name, and the prefix and suffix of the related broker options' names.
 pub(crate) const GROUP_RANGES: [(&str, &str, &str); 16] = [
     ("consumer.session.timeout.ms", "group.consumer.", "session.timeout.ms"),
     ("consumer.heartbeat.interval.ms", "group.consumer.", "heartbeat.interval.ms"),
@@ -410,14 +422,15 @@ impl GroupDefaults {
     }
 }
 
-/// The layout of a coordinator's internal topic.
+/// The partition count, replication factor and segment size of a coordinator's internal topic, such
+/// as `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StateTopicConfig {
-    /// The partition count.
+    /// The partition count of the coordinator's internal topic.
     pub num_partitions: i32,
-    /// The replication factor.
+    /// The replication factor of the coordinator's internal topic.
     pub replication_factor: i16,
-    /// The segment size, in bytes.
+    /// The segment size of the coordinator's internal topic, in bytes.
     pub segment_bytes: i32,
 }
 
@@ -483,7 +496,8 @@ pub struct TransactionConfig {
     pub expiration_check_interval_ms: i32,
     /// Whether a transaction's first batch in a partition is verified with the coordinator.
     pub partition_verification_enable: bool,
-    /// How long a request waits for the previous transaction to complete.
+    /// How long a transactional request waits for the producer's previous transaction to complete,
+    /// in milliseconds. After that, the client must retry.
     pub retry_backoff_max_ms: i32,
 }
 
@@ -525,13 +539,15 @@ pub struct ShareConfig {
     pub topic_compression_codec: i32,
     /// The bytes read at a time when the coordinator loads a partition of `__share_group_state`.
     pub load_buffer_size: i32,
-    /// The timeout for committing a state write.
+    /// The timeout in milliseconds for the share coordinator's writes to `__share_group_state` to
+    /// be committed.
     pub write_timeout_ms: i32,
     /// The number of update records between two snapshots of a share partition.
     pub updates_per_snapshot: i32,
     /// The interval at which the snapshots of idle share partitions are rewritten.
     pub cold_snapshot_interval_ms: i32,
-    /// The interval at which obsolete state records are deleted.
+    /// The interval in milliseconds at which the share coordinator deletes obsolete records from
+    /// `__share_group_state`.
     pub prune_interval_ms: i32,
     /// The maximum number of members per share group.
     pub max_group_size: i32,
@@ -578,7 +594,8 @@ impl ShareConfig {
 pub struct ConsoleConfig {
     /// `keld.console.enable`: whether the node serves the web console.
     pub is_enabled: bool,
-    /// `keld.console.hosts`: allowed host names in addition to those of the listeners.
+    /// `keld.console.hosts`: the host names under which the web console may be reached, in addition
+    /// to those of the node's listeners.
     pub hosts: Vec<String>,
 }
 
@@ -603,7 +620,8 @@ pub struct HttpListener {
 /// The listeners of one HTTP service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpConfig {
-    /// The listeners. The service is off if there are none.
+    /// The listeners on which the HTTP service is served. The service is disabled if there are
+    /// none.
     pub listeners: Vec<HttpListener>,
     /// Whether the HTTP service's listeners were configured explicitly instead of by default. If
     /// so, a port in use is an error instead of a warning.

@@ -15,17 +15,17 @@ use crate::tls_sasl::{
 /// A node's TLS and SASL settings, for incoming and inter-node connections.
 #[derive(Clone, PartialEq, Debug)]
 pub struct NodeSecurityConfig {
-    /// The settings of each listener that is not `PLAINTEXT`.
+    /// The TLS and SASL settings of each listener that is not `PLAINTEXT`.
     pub listeners: BTreeMap<ListenerName, ListenerSecurity>,
-    /// The settings for connections to brokers.
+    /// The TLS and SASL settings for this node's outgoing connections to brokers.
     pub to_brokers: ConnectionProtection,
-    /// The settings for connections to controllers.
+    /// The TLS and SASL settings for this node's outgoing connections to controllers.
     pub to_controllers: ConnectionProtection,
     /// `connection.failed.authentication.delay.ms`: the delay before the node closes a connection
     /// that failed to authenticate.
     pub failure_delay_ms: i32,
-    /// Whether `listeners` is unset, so that the node exposes an unauthenticated listener by
-    /// default.
+    /// Whether the node has a non-loopback `PLAINTEXT` listener only because the `listeners` option
+    /// is not set and its default applies.
     pub is_open_unasked: bool,
 }
 

@@ -253,13 +253,15 @@ fn http_is_on_loopback_unless_told_otherwise() {
     assert!(refusal("keld.http.listeners=x").contains("`host:port`"));
 }
 
-/// The warnings of a node, each with its option.
+/// Returns the configuration warnings, each with its option's name, of a test node that has the
+/// extra properties `more`.
 fn warned(more: &str) -> Vec<String> {
     let warnings = read(more).expect("valid").warnings.into_iter();
     warnings.map(|warning| format!("{} {}", warning.name, warning.message)).collect()
 }
 
-/// Adds a listener `OUTER` to the loopback ones.
+/// Returns properties that add a listener named `OUTER` on `host` to the test node's loopback
+/// listeners.
 fn outer(protocol: &str, host: &str) -> String {
     format!(
         "listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093,OUTER://{host}:9094\n\

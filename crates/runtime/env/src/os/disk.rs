@@ -22,7 +22,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The most slices one `pwritev` takes (`IOV_MAX` of Linux).
 const SLICES_MAX: usize = 1024;
 
-/// Before this version of Linux `syncfs` returns 0 though a write-back failed.
+/// The first Linux version, as (major, minor), in which `syncfs` reports write-back failures.
+/// Earlier versions return success despite a failure.
 const SYNCFS_REPORTS_FAILURES: (u32, u32) = (5, 8);
 
 /// Lock files that this process holds, by device and inode.
@@ -35,7 +36,8 @@ pub struct OsDisk;
 #[derive(Debug)]
 struct OsFile(fs::File);
 
-/// A directory descriptor. `syncfs` reports the volume's write-back errors since it was opened.
+/// A handle for syncing a whole volume, which is an open directory on that volume. `syncfs` reports
+/// the volume's write-back errors since the directory was opened.
 #[derive(Debug)]
 struct OsVolume(fs::File);
 
@@ -289,15 +291,15 @@ impl File for OsFile {
 /// data of brokers on the same machine.
 #[derive(Debug, Default)]
 pub struct PageCacheEvictor {
-    /// The position up to which eviction was last requested.
+    /// The file position up to which the kernel was last asked to evict pages from the page cache.
     advised: u64,
 }
 
 impl PageCacheEvictor {
     const STEP_BYTES: u64 = 32 << 20;
 
-    /// Marks the bytes before `position` as no longer needed. Dirty pages start write-back and are
-    /// evicted by a later call.
+    /// Asks the kernel to evict the part of `file` before `position` from the page cache. Dirty
+    /// pages start write-back and are evicted by a later call.
     pub fn passed(&mut self, file: &fs::File, position: u64) {
         if position >= self.advised + Self::STEP_BYTES {
             self.advised = position;

@@ -106,7 +106,8 @@ fn work() {
     }
 }
 
-/// Truncates a file to zero in steps. After an error, closing the file frees the rest.
+/// Truncates a deleted file to zero length in steps, calling `pause` between them. If a step fails,
+/// closing the file frees the remaining space.
 #[expect(clippy::disallowed_methods, reason = "this is the real side: how long the device took")]
 fn shrink(file: &File, mut pause: impl FnMut(Duration)) {
     let Ok(metadata) = file.metadata() else { return };

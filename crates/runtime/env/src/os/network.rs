@@ -18,10 +18,12 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 /// Chunk size for copying a file when `sendfile` is not available.
 const COPY_BYTES: usize = 64 * 1024;
 
-/// The smallest receive low watermark (`SO_RCVLOWAT`) that is set, in bytes. When fewer bytes are
-/// awaited, it stays at 1, because any read may complete the request.
+/// The smallest value to which a socket's receive low watermark (`SO_RCVLOWAT`) is raised, in
+/// bytes. If the reader needs fewer bytes than this, the watermark stays at 1, because any read may
+/// complete the request.
 const LOW_WATERMARK_MIN: usize = 4 * 1024;
-/// Maximum receive low watermark, so that processing overlaps with receiving a large request.
+/// The largest receive low watermark (`SO_RCVLOWAT`) that is set on a socket, in bytes. The cap
+/// lets processing overlap with receiving a large request.
 const LOW_WATERMARK_MAX: usize = 32 * 1024;
 
 /// The machine's network.

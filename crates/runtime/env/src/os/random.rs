@@ -2,7 +2,7 @@
 
 use crate::random::Random;
 
-/// A thread-local generator seeded by the operating system.
+/// A thread-local random number generator that is seeded by the operating system.
 #[derive(Debug, Default)]
 pub struct OsRandom;
 

@@ -58,7 +58,8 @@ struct Queue {
 
 struct Job {
     work: Box<dyn FnOnce() + Send>,
-    /// Signals completion to the caller, if it waits.
+    /// The channel that notifies the submitter when this blocking job has finished. `None` if the
+    /// submitter does not wait.
     done: Option<oneshot::Sender<()>>,
 }
 
@@ -101,7 +102,8 @@ impl OsRuntime {
         Arc::clone(&self.spawn)
     }
 
-    /// Runs a future on worker 0 and waits for it; `None` when it panicked. Not for worker threads.
+    /// Runs a future on worker thread 0 and blocks until it completes. Returns `None` if it
+    /// panicked. Must not be called on a worker thread.
     pub fn block_on<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,

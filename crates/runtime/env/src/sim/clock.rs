@@ -60,7 +60,8 @@ impl SimClock {
         self.state().timers.first_key_value().map(|((deadline, _), _)| *deadline)
     }
 
-    /// Moves the wall clock against the monotonic one, as an administrator or NTP does.
+    /// Shifts the simulated wall clock by `milliseconds`, as an administrator or NTP would. The
+    /// monotonic clock does not change.
     pub fn shift_wall(&self, milliseconds: i64) {
         self.state().wall_shift_ms += milliseconds;
     }

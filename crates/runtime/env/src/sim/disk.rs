@@ -29,10 +29,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The unit, in bytes, that a power loss keeps or drops atomically.
 pub const SECTOR_BYTES: usize = 512;
 
-/// The default capacity, which is effectively unlimited.
+/// The default capacity of a simulated disk in bytes, which is effectively unlimited.
 const CAPACITY_BYTES: u64 = 1 << 40;
 
-/// A disk in memory with the failures of a real one. Clones share the disk.
+/// An in-memory disk that can simulate crashes, I/O errors and corruption. Clones refer to the same
+/// disk.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     shared: Arc<Mutex<Shared>>,
@@ -144,7 +145,8 @@ impl SimDisk {
         Self::from_tree(tree, self.clock.clone())
     }
 
-    /// Starts recording changes from the present state; what was recorded before is forgotten.
+    /// Starts recording the changes to the simulated disk, so that a crash after any of them can be
+    /// simulated. Discards any earlier recording.
     pub fn record(&self) {
         let mut shared = self.shared();
         let start = shared.tree.clone();
@@ -156,8 +158,8 @@ impl SimDisk {
         self.shared().recording.as_ref().map_or(0, |recording| recording.changes.len())
     }
 
-    /// Returns the disk as it would be after `crash` following the first `changes` recorded
-    /// changes, or `None` if fewer were recorded.
+    /// Returns the disk as it would be if `crash` had happened right after the first `changes`
+    /// recorded changes. Returns `None` if fewer changes were recorded.
     pub fn crashed_at(&self, changes: usize, crash: Crash) -> Option<Self> {
         let tree = {
             let shared = self.shared();
@@ -177,12 +179,13 @@ impl SimDisk {
         self.shared().tree.unsynced()
     }
 
-    /// Adds a fault. Faults are tried in the order they were added.
+    /// Injects a fault (an error or a delay) into matching operations of the simulated disk. Faults
+    /// are matched in the order in which they were added.
     pub fn inject(&self, fault: DiskFault) {
         self.shared().faults.add(fault);
     }
 
-    /// Removes all faults.
+    /// Removes all injected faults from the simulated disk.
     pub fn heal(&self) {
         self.shared().faults = Faults::default();
     }
@@ -206,7 +209,7 @@ impl SimDisk {
         Ok(())
     }
 
-    /// The bytes of a file as processes see them.
+    /// Returns the current content of a file on the simulated disk, including unsynced writes.
     pub fn content(&self, path: &Path) -> io::Result<Vec<u8>> {
         let shared = self.shared();
         let inode = shared.tree.file(path)?;

@@ -25,13 +25,14 @@ const STEPS_MAX: u64 = 50_000_000;
 /// Why a simulation stopped before its future completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Stalled {
-    /// No task is ready and no timer is pending, so the future can never complete.
+    /// The simulation is deadlocked: no task is ready and no timer is pending, so its main future
+    /// can never complete.
     #[error("deadlock: no task is ready and no timer is pending")]
     Deadlock,
-    /// Tasks keep running without completing the future.
+    /// The simulation is in a livelock: tasks keep running, but its main future does not complete.
     #[error("livelock: {STEPS_MAX} steps were not enough")]
     Livelock,
-    /// The virtual time limit was reached.
+    /// The simulation reached its limit of virtual time before its main future completed.
     #[error("the simulated time limit was reached")]
     OutOfTime,
 }
@@ -54,7 +55,7 @@ struct Shared {
     /// must not matter, because Tokio wakes several waiters (`tokio::sync::watch`) in a
     /// nondeterministic order.
     ready: BTreeSet<u64>,
-    /// Ready tasks of processes that are stopped.
+    /// The IDs of the tasks that are ready to run, but whose simulated process is suspended.
     held: BTreeSet<u64>,
     stopped: BTreeSet<ProcessId>,
     next_task: u64,
@@ -125,7 +126,8 @@ impl Executor {
         shared.wake(id);
     }
 
-    /// Drops the tasks of a process. A task that is running now ends at its next wait.
+    /// Drops all tasks of a simulated process. A task that is being polled right now ends when it
+    /// next yields.
     pub(super) fn kill(&self, process: ProcessId) {
         let dropped: Vec<Task> = {
             let mut shared = lock(&self.shared);

@@ -37,7 +37,8 @@ struct Shared {
     connections: BTreeMap<u64, Connection>,
     blocked: BTreeSet<(String, String)>,
     dead: BTreeSet<String>,
-    /// Connection attempts that wait for a blocked link.
+    /// The wakers of connection attempts that wait because the simulated network blocks traffic
+    /// between their hosts.
     waiting: Vec<Waker>,
     next_connection: u64,
     next_port: u16,
@@ -121,8 +122,8 @@ impl SimNet {
         self.shared().latency = (least, greatest.max(least));
     }
 
-    /// Holds all traffic from one host to another. Blocking only one direction makes connections
-    /// half-open.
+    /// Blocks simulated network traffic from host `from` to host `to`. The traffic is held back,
+    /// not dropped. Blocking only one direction makes connections half-open.
     pub fn block(&self, from: &str, to: &str) {
         self.shared().blocked.insert((from.to_owned(), to.to_owned()));
     }
@@ -133,7 +134,7 @@ impl SimNet {
         self.block(other, one);
     }
 
-    /// Heals all links and delivers the traffic that was held.
+    /// Unblocks all traffic between the simulated hosts, and delivers the data that was held back.
     pub fn heal(&self) {
         let mut shared = self.shared();
         shared.blocked.clear();

@@ -3,17 +3,17 @@
 use crate::random::Random;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A small generator whose whole sequence follows from its seed.
+/// A small pseudorandom number generator whose whole sequence is determined by its seed.
 #[derive(Clone, Debug)]
 pub struct SplitMix(u64);
 
 impl SplitMix {
-    /// Starts a sequence.
+    /// Creates a pseudorandom number generator whose sequence is determined by `seed`.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 pseudorandom bits.
     pub const fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -22,18 +22,18 @@ impl SplitMix {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number in `0..bound`; 0 when `bound` is 0.
+    /// Returns a pseudorandom number in `0..bound`, or 0 if `bound` is 0.
     pub const fn below(&mut self, bound: u64) -> u64 {
         ((self.next_u64() as u128 * bound as u128) >> 64) as u64
     }
 }
 
-/// The simulator's randomness: one shared sequence.
+/// The simulator's random number generator. Clones draw from one shared, deterministic sequence.
 #[derive(Clone, Debug)]
 pub struct SimRandom(Arc<Mutex<SplitMix>>);
 
 impl SimRandom {
-    /// Starts a sequence.
+    /// Creates a pseudorandom number generator whose sequence is determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(SplitMix::new(seed))))
     }

@@ -80,12 +80,14 @@ impl SlowReads {
         *self.warm() = Some(BTreeSet::new());
     }
 
-    /// The number of cache misses that blocked a worker thread.
+    /// The number of misses in the simulated page cache that would have blocked an async worker
+    /// thread.
     pub fn stalls(&self) -> usize {
         self.stalls.load(Ordering::Relaxed)
     }
 
-    /// The number of cache misses in blocking work.
+    /// The number of misses in the simulated page cache that occurred on the blocking pool, where
+    /// they stall no async worker thread.
     pub fn cold_reads(&self) -> usize {
         self.cold_reads.load(Ordering::Relaxed)
     }
@@ -94,7 +96,8 @@ impl SlowReads {
         self.warm.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether all pages of the range are cached. With `fetch`, also loads them.
+    /// Returns whether the given range of the file is entirely in the simulated page cache. If
+    /// `fetch` is true, also loads the range into the cache.
     fn touch(&self, path: &Path, position: u64, length: usize, fetch: bool) -> bool {
         let mut warm = self.warm();
         let Some(warm) = warm.as_mut() else { return true };

@@ -36,7 +36,8 @@ async fn read_exact(stream: &mut Box<dyn Stream>, length: usize) -> io::Result<V
     Ok(out.into())
 }
 
-/// A client sends, the server answers with the same bytes and a file range, both close.
+/// Tests one exchange over the network of `env`: a client sends bytes, the server responds with the
+/// same bytes and a file range, and both close.
 async fn conversation(env: Env, dir: PathBuf) {
     let path = dir.join("range");
     let content: Vec<u8> = (0..200_000u32).map(|i| (i % 251) as u8).collect();
@@ -111,7 +112,8 @@ async fn accept(listener: &mut Box<dyn Listener>) -> Box<dyn Stream> {
     poll_fn(|context| listener.poll_accept(context)).await.unwrap().0
 }
 
-/// Two hosts with a connection from `client` to `server`.
+/// Creates a simulation with the hosts `client` and `server`, and returns it with their processes
+/// and both ends of a connection between them.
 fn connected() -> (Simulation, [keld_env::sim::Process; 2], [Box<dyn Stream>; 2]) {
     let mut simulation = Simulation::new(3);
     let server = simulation.process("server");

@@ -9,12 +9,13 @@ use keld_wire::messages::describe_acls_response::{AclDescription, DescribeAclsRe
 use keld_wire::metadata_records::AccessControlEntryRecord;
 use std::fmt;
 
-/// An ACL: allows or denies a principal an operation on matching resources from a host.
+/// An ACL. It allows or denies one operation on the matching resources, for a principal that
+/// connects from a given host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Acl {
     /// The resource type.
     pub resource_type: ResourceType,
-    /// Whether `name` is a literal or a prefix.
+    /// Whether the ACL's resource name must match exactly or as a prefix.
     pub pattern: PatternType,
     /// The resource name or name prefix.
     pub name: String,
@@ -33,7 +34,7 @@ pub struct Acl {
 #[error("{0}")]
 pub struct InvalidAcl(String);
 
-/// The name of an ACL protocol code that is invalid in a concrete ACL (`ANY`, `MATCH` or
+/// Returns the name of a protocol code that is not allowed when creating an ACL (`ANY`, `MATCH` or
 /// `UNKNOWN`), for error messages.
 fn unspecific(code: i8) -> &'static str {
     match code {
@@ -118,21 +119,24 @@ impl Acl {
         Ok(acl)
     }
 
-    /// Converts a metadata record. Returns `None` if it has a code unknown to this release.
+    /// Builds an ACL from its metadata log record. Returns `None` if the record has an enum code,
+    /// such as an operation, that this release does not know.
     pub fn from_record(record: &AccessControlEntryRecord) -> Option<Self> {
         let words = (record.operation, record.permission_type);
         let resource = (record.resource_type, &record.resource_name, record.pattern_type);
         Self::from_fields(resource, (&record.principal, &record.host), words)
     }
 
-    /// Converts a DescribeAcls result. Returns `None` if it has a code unknown to this release.
+    /// Builds an ACL from an entry of a DescribeAcls response. Returns `None` if the entry has an
+    /// enum code, such as an operation, that this release does not know.
     pub fn from_description(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Self> {
         let words = (acl.operation, acl.permission_type);
         let resource = (resource.resource_type, &resource.resource_name, resource.pattern_type);
         Self::from_fields(resource, (&acl.principal, &acl.host), words)
     }
 
-    /// Converts a DeleteAcls result. Returns `None` if it has a code unknown to this release.
+    /// Builds an ACL from an entry of a DeleteAcls response. Returns `None` if the entry has an
+    /// enum code, such as an operation, that this release does not know.
     pub fn from_deleted(acl: &DeleteAclsMatchingAcl) -> Option<Self> {
         let words = (acl.operation, acl.permission_type);
         let resource = (acl.resource_type, &acl.resource_name, acl.pattern_type);

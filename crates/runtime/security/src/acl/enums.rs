@@ -14,7 +14,7 @@ macro_rules! words {
         }
 
         impl $name {
-            /// All variants, in order of their codes.
+            /// All variants of this ACL enum, in the order of their Kafka protocol codes.
             pub const WORDS: &'static [Self] = &[$(Self::$word,)*];
 
             /// The number that represents this value in Kafka's ACL requests.
@@ -61,17 +61,17 @@ macro_rules! words {
 words! {
     /// The type of resource that an ACL applies to.
     ResourceType {
-        /// Topics.
+        /// The ACL applies to topics.
         Topic = 2, "TOPIC";
-        /// Groups of any type, such as consumer groups.
+        /// The ACL applies to groups of any type, such as consumer groups.
         Group = 3, "GROUP";
         /// The cluster, always named [`CLUSTER_NAME`](super::CLUSTER_NAME).
         Cluster = 4, "CLUSTER";
-        /// Transactional IDs.
+        /// The ACL applies to transactional IDs.
         TransactionalId = 5, "TRANSACTIONAL_ID";
-        /// Delegation tokens, named by token ID.
+        /// The ACL applies to delegation tokens, which are named by token ID.
         DelegationToken = 6, "DELEGATION_TOKEN";
-        /// Users, as owners of delegation tokens.
+        /// The ACL applies to users, as owners of delegation tokens.
         User = 7, "USER";
     }
 }
@@ -79,9 +79,10 @@ words! {
 words! {
     /// How an ACL's resource name is matched.
     PatternType {
-        /// Matches the exact name. `*` matches every name.
+        /// The ACL applies to the resource with exactly this name. The name `*` matches every
+        /// resource.
         Literal = 3, "LITERAL";
-        /// Matches every name with this prefix.
+        /// The ACL applies to every resource whose name starts with the ACL's resource name.
         Prefixed = 4, "PREFIXED";
     }
 }
@@ -99,33 +100,33 @@ words! {
 words! {
     /// An operation that an ACL allows or denies.
     AclOperation {
-        /// Every operation.
+        /// The ACL operation that stands for every operation.
         All = 2, "ALL";
-        /// Consume records or join a group.
+        /// The ACL operation for consuming records or joining a group.
         Read = 3, "READ";
-        /// Produce records.
+        /// The ACL operation for producing records.
         Write = 4, "WRITE";
-        /// Create the resource.
+        /// The ACL operation for creating a resource.
         Create = 5, "CREATE";
-        /// Delete the resource or its records.
+        /// The ACL operation for deleting a resource or its records.
         Delete = 6, "DELETE";
-        /// Alter the resource.
+        /// The ACL operation for altering a resource.
         Alter = 7, "ALTER";
-        /// Read the resource's metadata.
+        /// The ACL operation for reading a resource's metadata.
         Describe = 8, "DESCRIBE";
-        /// Send inter-node requests.
+        /// The ACL operation for sending inter-node requests.
         ClusterAction = 9, "CLUSTER_ACTION";
-        /// Read the resource's configuration.
+        /// The ACL operation for reading a resource's configuration.
         DescribeConfigs = 10, "DESCRIBE_CONFIGS";
-        /// Change the resource's configuration.
+        /// The ACL operation for changing a resource's configuration.
         AlterConfigs = 11, "ALTER_CONFIGS";
-        /// Obtain a producer ID without write access to any topic.
+        /// The ACL operation for obtaining a producer ID without write access to any topic.
         IdempotentWrite = 12, "IDEMPOTENT_WRITE";
-        /// Create delegation tokens for a user.
+        /// The ACL operation for creating delegation tokens for a user.
         CreateTokens = 13, "CREATE_TOKENS";
-        /// List a user's delegation tokens.
+        /// The ACL operation for listing a user's delegation tokens.
         DescribeTokens = 14, "DESCRIBE_TOKENS";
-        /// Take part in a two-phase commit.
+        /// The ACL operation for taking part in a two-phase commit.
         TwoPhaseCommit = 15, "TWO_PHASE_COMMIT";
     }
 }
@@ -170,8 +171,8 @@ impl AclOperation {
         1 << self.code()
     }
 
-    /// The bit set of the operations that an ACL permits when it allows this operation, including
-    /// implied ones.
+    /// Returns the operations that an allow ACL for this operation permits, as a bit set. It
+    /// includes implied operations: for example, `Read` implies `Describe`.
     pub(super) const fn allowed_bits(self) -> u32 {
         match self {
             Self::All => u32::MAX,
@@ -183,8 +184,8 @@ impl AclOperation {
         }
     }
 
-    /// The bit set of the operations that an ACL forbids when it denies this operation. Unlike
-    /// allowing, denying implies no other operations.
+    /// Returns the operations that a deny ACL for this operation forbids, as a bit set. Unlike an
+    /// allow ACL, a deny ACL implies no other operations.
     pub(super) const fn denied_bits(self) -> u32 {
         match self {
             Self::All => u32::MAX,

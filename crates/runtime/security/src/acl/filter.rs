@@ -10,7 +10,8 @@ use keld_wire::messages::delete_acls_request::DeleteAclsFilter;
 pub enum PatternFilter {
     /// Selects ACLs whose resource name equals the filter's, whatever their pattern type.
     Any,
-    /// The ACL applies to the named resource, by literal, wildcard or prefix.
+    /// Selects the ACLs that apply to the resource named in the filter, whether by exact name,
+    /// wildcard or prefix.
     Match,
     /// Selects ACLs whose resource name equals the filter's and that have this pattern type.
     Is(PatternType),
@@ -43,26 +44,27 @@ impl PatternFilter {
 /// Selects ACLs. A field that is `None` matches anything.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AclFilter {
-    /// The resource type to match.
+    /// The resource type that selected ACLs must have. `None` matches any.
     pub resource_type: Option<ResourceType>,
-    /// How `name` is compared.
+    /// How the filter's resource name is compared with each ACL's resource name and pattern type.
     pub pattern: PatternFilter,
-    /// The resource name to match.
+    /// The resource name by which ACLs are selected. `None` matches any.
     pub name: Option<String>,
-    /// The principal to match.
+    /// The principal that selected ACLs must have. `None` matches any.
     pub principal: Option<String>,
-    /// The host to match.
+    /// The host that selected ACLs must have. `None` matches any.
     pub host: Option<String>,
-    /// The operation to match.
+    /// The operation that selected ACLs must have. `None` matches any.
     pub operation: Option<AclOperation>,
-    /// The permission type to match.
+    /// The permission type (allow or deny) that selected ACLs must have. `None` matches any.
     pub permission: Option<Permission>,
 }
 
 /// The protocol code for `ANY` in a filter.
 const ANY: i8 = 1;
 
-/// Decodes a filter field: `Some(None)` for `ANY`, `None` for an unknown code.
+/// Decodes the protocol code of one field of an ACL filter. Returns `Some(None)` for `ANY`, and
+/// `None` for an unknown code.
 fn word<T>(code: i8, from_code: impl FnOnce(i8) -> Option<T>) -> Option<Option<T>> {
     if code == ANY { Some(None) } else { from_code(code).map(Some) }
 }
@@ -87,7 +89,7 @@ impl AclFilter {
         permission: None,
     };
 
-    /// Matches exactly `acl`.
+    /// Creates a filter that selects only `acl`.
     pub fn just(acl: &Acl) -> Self {
         Self {
             resource_type: Some(acl.resource_type),
@@ -100,7 +102,8 @@ impl AclFilter {
         }
     }
 
-    /// Converts a DescribeAcls request. Returns `None` if it has an unknown code.
+    /// Builds an ACL filter from a DescribeAcls request. Returns `None` if the request has an
+    /// unknown enum code.
     pub fn from_request(asked: &DescribeAclsRequest) -> Option<Self> {
         Some(Self {
             resource_type: word(asked.resource_type_filter, ResourceType::from_code)?,
@@ -113,7 +116,8 @@ impl AclFilter {
         })
     }
 
-    /// Converts a DeleteAcls filter. Returns `None` if it has an unknown code.
+    /// Builds an ACL filter from an entry of a DeleteAcls request. Returns `None` if the entry has
+    /// an unknown enum code.
     pub fn from_deletion(asked: &DeleteAclsFilter) -> Option<Self> {
         Some(Self {
             resource_type: word(asked.resource_type_filter, ResourceType::from_code)?,

@@ -37,7 +37,8 @@ pub struct AuthorizerConfig {
     pub allows_without_acl: bool,
 }
 
-/// A principal resolved to the numeric IDs of one [`CompiledAcls`]. Resolved once per request.
+/// A principal together with its groups and roles, translated to the numeric IDs that one
+/// [`CompiledAcls`] uses for fast lookups. The translation happens once per request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResolvedPrincipal {
     own: PrincipalId,
@@ -91,7 +92,7 @@ pub struct CompiledAcls {
     allows_without_acl: bool,
     /// All principals named in ACLs or `super.users`, sorted, with their IDs.
     principals: Vec<(Principal, PrincipalId)>,
-    /// Role bindings, sorted by member.
+    /// The grants of roles to principals, sorted by the principal that receives the role.
     bindings: Vec<RoleBinding>,
     /// ACLs indexed by resource type.
     resources: [ResourceAcls; ResourceType::WORDS.len()],
@@ -104,14 +105,15 @@ struct ResourceAcls {
     literal: Vec<(Box<str>, Grants)>,
     /// Prefixed ACLs, sorted by prefix.
     prefixed: Vec<Prefix>,
-    /// ACLs on the wildcard resource `*`.
+    /// The ACLs on the wildcard resource name `*`, which apply to every resource of this type.
     every: Option<Grants>,
 }
 
 #[derive(Clone, Debug)]
 struct Prefix {
     begins: Box<str>,
-    /// The index of the longest other ACL prefix that this prefix starts with, if any.
+    /// The index in the sorted prefix list of the next shorter ACL prefix that also matches, if
+    /// any. For the prefix `abc`, that could be `ab`.
     shorter: Option<u32>,
     grants: Grants,
 }
@@ -124,7 +126,7 @@ struct Grants(Vec<Grant>);
 struct Grant {
     asker: PrincipalId,
     hosts: HostRange,
-    /// Bit set of allowed operations.
+    /// The operations that these ACLs allow the principal, as a bit set.
     allowed: u32,
     denied: u32,
 }
@@ -160,16 +162,18 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Allowed and denied operation bits during compilation, by resource name, principal and host.
+/// The ACLs of one resource type while they are being indexed. Maps resource name, then principal
+/// and host range, to the bit sets of allowed and denied operations.
 type ByName = BTreeMap<Box<str>, BTreeMap<(PrincipalId, HostRange), (u32, u32)>>;
 
 impl CompiledAcls {
-    /// The state of a node that has not loaded the ACLs yet. Only super users are authorized.
+    /// Creates the ACL set of a node that has not loaded the ACLs yet. It authorizes only super
+    /// users.
     pub fn not_loaded(config: &AuthorizerConfig) -> Self {
         Self { is_loaded: false, ..Self::new(config, &[]) }
     }
 
-    /// Compiles `acls`.
+    /// Builds an index of `acls` for fast authorization checks.
     pub fn new(config: &AuthorizerConfig, acls: &[Acl]) -> Self {
         let mut named: BTreeSet<Principal> =
             acls.iter().filter_map(|acl| parse_principal(&acl.principal)).collect();
@@ -405,7 +409,8 @@ impl CompiledAcls {
 }
 
 impl ResourceAcls {
-    /// The pattern type, name and grants of every resource pattern that covers `name`.
+    /// Iterates over the ACLs that apply to the resource `name`, grouped by pattern. Each item has
+    /// the pattern type, the pattern's name and its ACLs.
     fn matching(&self, name: &str) -> impl Iterator<Item = (PatternType, &str, &Grants)> {
         let place = self.literal.binary_search_by(|(known, _)| (**known).cmp(name));
         let literal = place.ok().and_then(|place| self.literal.get(place));
@@ -418,7 +423,8 @@ impl ResourceAcls {
             .chain(prefixed.map(|prefix| (PatternType::Prefixed, &*prefix.begins, &prefix.grants)))
     }
 
-    /// The prefixes that `name` starts with, longest first.
+    /// Iterates over the prefixed ACL patterns that match the resource `name`, longest prefix
+    /// first.
     fn prefixes_of(&self, name: &str) -> impl Iterator<Item = &Prefix> {
         let behind = self.prefixed.partition_point(|prefix| *prefix.begins <= *name);
         let last = behind.checked_sub(1).and_then(|place| self.prefixed.get(place));

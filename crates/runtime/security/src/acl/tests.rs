@@ -85,7 +85,8 @@ fn identities(acls: &[Acl], who: &Principal, host: &str) -> BTreeSet<String> {
     all
 }
 
-/// Reference implementation that evaluates the ACLs one by one.
+/// A reference implementation of the authorizer that evaluates the ACLs one by one. Tests compare
+/// the indexed authorizer with it.
 fn oracle(
     acls: &[Acl],
     config: &AuthorizerConfig,

@@ -13,7 +13,7 @@ const ITERATIONS_MAX: u32 = 200_000;
 /// The reason a client aborts a SASL exchange.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClientExchangeError {
-    /// The server-first message does not parse.
+    /// The server's first SCRAM message cannot be parsed.
     #[error("the server's first SCRAM message is malformed")]
     Malformed,
     /// The server's nonce does not start with the client's, or adds nothing to it.
@@ -91,7 +91,8 @@ pub struct ClientExchange {
 
 #[derive(Debug)]
 enum State {
-    /// PLAIN and OAUTHBEARER: awaiting the empty success message.
+    /// The client has sent its only PLAIN or OAUTHBEARER message, and awaits the server's empty
+    /// success response.
     One,
     /// SCRAM: awaiting the server-first message.
     First {

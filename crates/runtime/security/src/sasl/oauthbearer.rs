@@ -14,7 +14,8 @@ const REFUSED: &str = r#"{"status":"invalid_token"}"#;
 
 #[derive(Debug, Default)]
 pub(super) struct ServerExchange {
-    /// The reason the token was rejected, kept while awaiting the client's acknowledgement.
+    /// The reason why the server rejected the OAuth token. It is kept until the client acknowledges
+    /// the error message, as OAUTHBEARER requires.
     refused: Option<String>,
 }
 

@@ -146,10 +146,10 @@ pub(super) struct ServerExchange {
     first: Option<Box<AfterClientFirst>>,
 }
 
-/// Server state after the client-first message.
+/// The server's state in a SCRAM exchange after it has processed the client's first message.
 #[derive(Debug)]
 struct AfterClientFirst {
-    /// The identity to return if the proof is valid.
+    /// The user that the client is authenticated as if its SCRAM proof turns out to be valid.
     proven: AuthenticatedUser,
     /// The GS2 header, which the client repeats in its final message.
     header: String,

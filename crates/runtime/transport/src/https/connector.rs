@@ -14,7 +14,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bounds connecting and the TLS handshake, which the pool may continue after the request is gone.
+/// The timeout for connecting and for the TLS handshake. It is separate from the request's timeout,
+/// because the connection pool may keep connecting after the request is cancelled.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of bytes per socket read. That much of the read buffer is zeroed before each
@@ -138,7 +139,7 @@ impl AsyncWrite for HttpStream {
         true
     }
 
-    /// A [`Stream`] buffers nothing after a completed write.
+    /// Does nothing, because the wrapped [`Stream`] buffers no data after a completed write.
     fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

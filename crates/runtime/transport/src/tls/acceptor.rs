@@ -54,8 +54,9 @@ impl TlsAcceptor {
         }
     }
 
-    /// Drains the connection so that the alert reaches the client. Closing a socket with unread
-    /// data resets it and discards the last bytes sent.
+    /// Reads and discards the client's data after a failed TLS handshake, so that the TLS alert
+    /// reaches the client. Closing a socket with unread data resets it and discards the last bytes
+    /// sent.
     async fn linger(&self, stream: TlsStream) {
         let clock = &self.env.clock;
         let mut inner = stream.into_inner();

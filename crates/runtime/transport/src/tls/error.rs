@@ -131,7 +131,8 @@ fn certificate_problem(reason: &CertificateError) -> String {
     }
 }
 
-/// The innermost variant name of a library enum, as lower-case words.
+/// Turns the innermost enum variant name in the `Debug` output of `value` into lower-case words,
+/// for error messages.
 fn words(value: &dyn Debug) -> String {
     let debug = format!("{value:?}");
     let path = debug.split([' ', '{', '"', ')']).next().unwrap_or_default();

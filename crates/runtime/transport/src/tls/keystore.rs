@@ -53,8 +53,8 @@ pub(super) fn read_files(
     })
 }
 
-/// Reads a file, or concatenates the files `parts` of a directory such as a mounted Kubernetes TLS
-/// secret.
+/// Reads a keystore or truststore file. If `path` is a directory, such as a mounted Kubernetes TLS
+/// secret, concatenates the files in it that `parts` names.
 fn read_store(disk: &dyn Disk, path: &Path, parts: &[&str]) -> io::Result<Vec<u8>> {
     if !matches!(disk.stat(path), Ok(Some((FileKind::Directory, _)))) {
         return disk.read_file(path, FILE_BYTES_MAX);
@@ -102,8 +102,8 @@ pub(super) fn identity(
     Ok(Some(Identity { chain: chain.into_iter().map(CertificateDer::from).collect(), key }))
 }
 
-/// Loads the trusted CAs from the configured truststore, or else from the system bundle, which may
-/// be missing.
+/// Loads the trusted CA certificates from the configured truststore. Without a truststore, uses the
+/// system's CA bundle if there is one.
 pub(super) fn trusted_cas(
     disk: &dyn Disk,
     options: &SslOptions,

@@ -13,7 +13,7 @@ pub(super) struct RecordTracker {
 }
 
 impl RecordTracker {
-    /// Advances over newly received bytes.
+    /// Updates the position within the current TLS record for the newly received `bytes`.
     pub(super) fn received(&mut self, mut bytes: &[u8]) {
         while let Some(byte) = bytes.first() {
             let taken = if self.begun < HEADER_BYTES {

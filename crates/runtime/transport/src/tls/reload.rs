@@ -40,7 +40,8 @@ impl<C: Send + Sync + 'static> ReloadingConfig<C> {
         Ok(Arc::new(Self { env: env.clone(), options: options.clone(), make, current }))
     }
 
-    /// Returns the current configuration, after checking the files if a check is due.
+    /// Returns the current TLS configuration. If a check is due, first reloads the keystore and
+    /// truststore files if they have changed.
     pub(super) async fn get(self: &Arc<Self>) -> Arc<C> {
         let now = self.env.clock.monotonic();
         {

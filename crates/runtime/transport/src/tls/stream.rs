@@ -19,9 +19,10 @@ use std::task::{Context, Poll, ready};
 const RECEIVE_BYTES: usize = 32 * 1024;
 /// Maximum bytes encrypted per write.
 pub(super) const SEND_BYTES: usize = 128 * 1024;
-/// File data is read to this offset of the scratch buffer, half a page in. `rustls` copies it to
-/// just after a page boundary, and on AMD CPUs a copy is twenty times slower if the destination's
-/// page offset exceeds the source's by less than 32 bytes.
+/// The offset in the scratch buffer at which file data is placed before it is encrypted: half a
+/// memory page. It avoids a slow copy, since `rustls` copies the data to just after a page
+/// boundary. On AMD CPUs, a copy is twenty times slower if the destination's page offset exceeds
+/// the source's by less than 32 bytes.
 const FILE_BYTES_FROM: usize = 2048;
 
 thread_local! {
@@ -35,9 +36,10 @@ pub struct TlsStream {
     tls: Connection,
     /// Ciphertext that has been received but not yet decrypted.
     incoming: BytesMut,
-    /// Tracks the incomplete record that `rustls` has buffered.
+    /// Tracks how much of an incomplete TLS record `rustls` has received and buffered.
     records: RecordTracker,
-    /// Plaintext bytes of the current write that are encrypted but not fully sent.
+    /// The plaintext length in bytes of the write in progress, whose data has been encrypted but
+    /// not fully sent.
     taken: usize,
 }
 
@@ -141,7 +143,8 @@ impl TlsStream {
         processed.map(|_| ()).map_err(|error| to_io_error(&error))
     }
 
-    /// Passes plaintext to `take` until it accepts no more. Reads the socket if none is available.
+    /// Passes decrypted bytes to the callback `take` until it accepts no more. Reads from the
+    /// socket if no decrypted bytes are available.
     fn poll_plain(
         &mut self,
         context: &mut Context<'_>,
@@ -181,7 +184,8 @@ impl TlsStream {
         }
     }
 
-    /// Flushes the current write and returns its plaintext length.
+    /// Sends the remaining ciphertext of the write in progress, and returns that write's plaintext
+    /// length.
     fn poll_taken(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         ready!(self.poll_flush(context))?;
         Poll::Ready(Ok(std::mem::take(&mut self.taken)))
@@ -218,9 +222,9 @@ impl Stream for TlsStream {
         })
     }
 
-    /// Tells the underlying stream that the reader waits for `bytes` bytes of plaintext. Their
-    /// ciphertext is longer, but the part already received in an incomplete TLS record is
-    /// subtracted.
+    /// Tells the underlying socket that the reader needs `bytes` more bytes of plaintext. That
+    /// count is a lower bound for the ciphertext, after subtracting what has already arrived of an
+    /// incomplete TLS record.
     fn await_bytes(&mut self, bytes: usize) {
         self.inner.await_bytes(bytes.saturating_sub(self.records.begun()));
     }

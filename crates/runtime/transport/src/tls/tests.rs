@@ -77,7 +77,7 @@ async fn read(stream: &mut dyn Stream, length: usize) -> io::Result<Vec<u8>> {
     Ok(found)
 }
 
-/// A listening server and a client.
+/// The two sides of a TLS test: a listening server and a client.
 struct Sides {
     env: Env,
     address: Address,
@@ -116,7 +116,8 @@ impl Sides {
         (accepted.expect("accepted").0, connected.expect("connected"))
     }
 
-    /// Connects, stays idle for `silence`, then does one round trip.
+    /// Connects the test client to the server, stays idle for `silence`, and then exchanges one
+    /// message in each direction.
     async fn meet(&mut self, silence: Duration) -> Met {
         let (accepted, connected) = self.ends().await;
         let Self { env, address, acceptor, connector, .. } = self;
@@ -176,7 +177,8 @@ async fn record(stream: &mut dyn Stream) -> Vec<u8> {
     found
 }
 
-/// The result of a connection: the subject that the server saw, and the client's outcome.
+/// The results of a test TLS connection: the client certificate's subject as the server saw it, and
+/// the client's outcome.
 type Met = (Result<Option<String>, String>, Result<(), String>);
 
 fn meet(server: SslOptions, client: SslOptions) -> Met {
@@ -251,7 +253,8 @@ fn nobody_between_the_sides_talks_them_into_an_older_version() {
     assert_eq!(told, "the peer rejected the TLS handshake: protocol version", "1.1 and 1.0");
 }
 
-/// As in Kafka, certificates are validated only during the handshake.
+/// Tests that an open connection outlives its certificates' expiry, while a new one is refused. As
+/// in Kafka, certificates are validated only during the handshake.
 #[test]
 fn a_connection_outlives_its_certificates_and_the_next_one_is_refused() {
     let authority = Authority::new("ours");
@@ -324,7 +327,8 @@ fn everything_arrives_once_and_in_order() {
     assert!(read == [&expected[..], &expected].concat(), "{} bytes", read.len());
 }
 
-/// Windows editors add a byte order mark and CRLF line endings.
+/// Tests that a key file may have a byte order mark and CRLF line endings, which Windows editors
+/// add.
 #[test]
 fn a_key_file_may_be_saved_by_any_editor() {
     let authority = Authority::new("ours");

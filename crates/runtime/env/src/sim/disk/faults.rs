@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// The disk operations that a fault can target.
+/// The kinds of disk operation into which the simulator can inject a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskOperation {
     /// Opening (and creating) a file.
@@ -15,19 +15,19 @@ pub enum DiskOperation {
     Stat,
     /// Creating directories.
     CreateDir,
-    /// Renaming.
+    /// The disk operation that renames a file or directory.
     Rename,
     /// Removing a file or directory.
     Remove,
     /// Syncing a directory.
     SyncDir,
-    /// Reading bytes.
+    /// The disk operation that reads from a file.
     Read,
-    /// Writing bytes.
+    /// The disk operation that writes to a file.
     Write,
     /// Truncating a file.
     Truncate,
-    /// Reserving space.
+    /// The disk operation that preallocates space for a file.
     Reserve,
     /// Syncing a file.
     Sync,
@@ -35,7 +35,7 @@ pub enum DiskOperation {
     SyncVolume,
 }
 
-/// The effect of a fault on a matching operation.
+/// The effect of an injected fault on a simulated disk operation: an error or a delay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FaultEffect {
     /// The disk operation fails with an error of this kind (`StorageFull` for a full disk, `Other`
@@ -53,7 +53,7 @@ pub struct DiskFault {
     pub operation: Option<DiskOperation>,
     /// The fault applies only to paths that contain this text. An empty string matches every path.
     pub path_contains: String,
-    /// The number of matching operations to let through first.
+    /// The number of matching disk operations that run normally before the fault takes effect.
     pub skip: u64,
     /// The number of matching disk operations that the fault affects, after the first `skip`.
     pub times: u64,

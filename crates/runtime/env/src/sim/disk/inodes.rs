@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Component, Path};
 use std::sync::Arc;
 
-/// The number of a file or directory; the root is 0.
+/// The inode number of a file or directory on the simulated disk. The root directory is 0.
 pub(super) type Inode = u64;
 
 const ROOT: Inode = 0;
@@ -23,14 +23,15 @@ pub enum Crash {
     Killed,
     /// The power failed, and no unsynced operation reached the disk.
     PowerLossAll,
-    /// The power failed. The seed decides which unsynced directory changes, truncations and written
-    /// sectors survive.
+    /// A simulated power failure in which a random subset of the unsynced directory changes,
+    /// truncations and written sectors survives.
     PowerLoss {
-        /// The seed that selects the surviving operations.
+        /// The random seed that selects which unsynced disk operations survive the power failure.
         seed: u64,
     },
-    /// The power failed. The mask has one entry per unsynced operation, in issue order, and exactly
-    /// those marked `true` reached the disk in full. Missing entries count as `false`.
+    /// A simulated power failure in which exactly the chosen unsynced operations reach the disk,
+    /// each in full. The vector has one entry per unsynced operation, in issue order, and `true`
+    /// keeps it. Missing entries count as `false`.
     Keep(Vec<bool>),
 }
 
@@ -72,11 +73,13 @@ struct FileNode {
     pending: Vec<Pending<FileChange>>,
 }
 
-/// An operation not yet durable, numbered in the order of issue over the whole disk.
+/// A simulated disk operation that has not been synced yet, with its sequence number among all
+/// operations on the disk.
 #[derive(Clone, Debug)]
 struct Pending<T> {
     sequence: u64,
-    /// Whether a failed sync covered this operation, so that no later sync makes it durable.
+    /// Whether an fsync that should have persisted this disk operation failed. If so, no later
+    /// fsync makes the operation durable.
     doomed: bool,
     change: T,
 }
@@ -144,7 +147,7 @@ impl Tree {
         }
     }
 
-    /// The directory of a path and the last part of it.
+    /// Resolves `path` to the inode of its parent directory and its file name.
     pub(super) fn parent(&self, path: &Path) -> io::Result<(Inode, String)> {
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.ok_or_else(|| error(io::ErrorKind::InvalidInput, path))?;
@@ -198,7 +201,8 @@ impl Tree {
         self.pending_names.len() + self.nodes.values().map(pending).sum::<usize>()
     }
 
-    /// The changes that empty a directory, children first.
+    /// Appends to `out` the disk changes that remove everything in the directory `dir`, children
+    /// before their parents.
     pub(super) fn removals(&self, dir: Inode, out: &mut Vec<Change>) {
         let Some(Node::Dir { live, .. }) = self.nodes.get(&dir) else { return };
         for (name, inode) in live {
@@ -353,7 +357,8 @@ impl FileNode {
         }
     }
 
-    /// Marks the pending operations as lost to a failed sync.
+    /// Marks the unsynced operations as lost after a failed fsync, so that no later fsync makes
+    /// them durable.
     fn doom(&mut self) {
         self.pending.iter_mut().for_each(|pending| pending.doomed = true);
     }
