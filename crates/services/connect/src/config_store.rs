@@ -15,7 +15,8 @@ const REPLICAS: usize = 3;
 /// The backoff after a conflicting write, or while a new topic's metadata propagates.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// The maximum number of attempts for a change that conflicts with other writers.
+/// The maximum number of attempts to store a pipe configuration change that conflicts with other
+/// writers.
 const ATTEMPTS_MAX: u32 = 100;
 
 /// A client for the pipe configurations and statuses in `__keld_pipes`.
@@ -72,7 +73,8 @@ impl PipeStore {
         }
     }
 
-    /// Applies a change. Returns false if the state already matched.
+    /// Stores a change of the pipe configurations or event classes in the cluster. Returns false if
+    /// there was nothing to change.
     pub async fn change(
         &mut self,
         change: &Change,

@@ -19,7 +19,8 @@ const TRUNCATED: &str = "__connect.errors.truncated";
 /// A record that a pipe cannot deliver, with the stage and reason of the failure.
 #[derive(Debug)]
 pub(crate) struct DeadLetter {
-    /// The failed record, with the transforms before the failure applied.
+    /// The record that the pipe could not deliver, as modified by the transforms that ran before
+    /// the failure.
     pub(crate) item: Item,
     /// The pipe stage at which the record failed: `schema`, `step.N` (transform N), `produce` or
     /// `sink`.
@@ -28,7 +29,8 @@ pub(crate) struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// The record for the pipe's dead-letter topic, truncated if it would exceed `bytes_max`.
+    /// Builds the record for the pipe's dead-letter topic, truncated if it would exceed
+    /// `bytes_max`.
     pub(crate) fn into_record(self, pipe: &Pipe, bytes_max: usize) -> ProducerRecord {
         let Self { item, stage, reason } = self;
         let value = item.bytes();
@@ -65,7 +67,9 @@ impl DeadLetter {
     }
 }
 
-/// Shortens the value. Only if that is not enough, drops the item's own headers and shortens the key.
+/// Shrinks a dead-letter record to `bytes_max` by truncating its value. If even an empty value
+/// would not fit, it also drops the original record's headers (the first `own_headers`) and then
+/// truncates the key as needed.
 fn truncate(record: &mut ProducerRecord, own_headers: usize, bytes_max: usize) {
     let shorten = |bytes: &mut Option<Bytes>, excess: usize| {
         bytes.iter_mut().for_each(|bytes| bytes.truncate(bytes.len().saturating_sub(excess)));

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 /// rather than a burst.
 const BURST_MAX: Duration = Duration::from_millis(100);
 
-/// A FIFO queue in which bulk senders wait for their time slice.
+/// A FIFO queue in which a source's clients with large requests wait for a CPU time slice.
 #[derive(Debug)]
 pub(crate) struct FairQueue {
     one: Semaphore,
@@ -23,7 +23,7 @@ pub(crate) struct FairQueue {
 #[derive(Debug, Default)]
 struct QueueState {
     length: usize,
-    /// When the queue was last empty.
+    /// When the queue of clients that wait for a CPU time slice was last empty.
     since: Monotonic,
 }
 
@@ -45,7 +45,8 @@ impl FairQueue {
         self.line.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the caller's time slice. Other tasks on the thread run between two slices.
+    /// Waits for the caller's next CPU time slice. Other tasks on the thread run between two
+    /// slices.
     pub(crate) async fn next(&self, now: Monotonic) {
         let _standing = {
             let mut line = self.line();

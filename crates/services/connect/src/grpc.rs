@@ -23,7 +23,7 @@ pub(crate) fn is_call(headers: &HeaderMap) -> bool {
     field(headers, header::CONTENT_TYPE).starts_with("application/grpc")
 }
 
-/// Extracts and decompresses the single message of a unary call.
+/// Extracts and decompresses the single message in the body of a unary gRPC call.
 pub(crate) fn message(
     headers: &HeaderMap,
     body: &[u8],
@@ -63,7 +63,8 @@ pub(crate) fn status(answer: StatusCode) -> u16 {
     }
 }
 
-/// Converts the status of an HTTP response to a gRPC response, which has `message` if it is a success.
+/// Builds a gRPC response with the status and error text of the HTTP `response`. Its body is
+/// `message` on success, and empty on failure.
 pub(crate) fn answer(response: &Response, message: &[u8]) -> Response {
     let status = status(response.status());
     let mut trailers = HeaderMap::new();

@@ -52,7 +52,7 @@ const TURN_BYTES: usize = 16 << 10;
 /// The timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Authenticates requests to a source and limits their bodies.
+/// Authenticates the HTTP requests to a pipe's source and enforces the limits on their bodies.
 #[derive(Debug)]
 pub(crate) struct RequestGuard {
     ctx: SourceContext,
@@ -70,7 +70,7 @@ impl RequestGuard {
         &self.ctx
     }
 
-    /// The maximum size of a decompressed body.
+    /// The maximum size in bytes of an HTTP request body after decompression.
     pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max
     }
@@ -132,7 +132,7 @@ impl RequestGuard {
         Ok((head.headers, body))
     }
 
-    /// Adds CORS headers if the origin is allowed.
+    /// Adds CORS headers to `response` if the source's settings allow the request's `origin`.
     fn allow(&self, origin: Option<HeaderValue>, mut response: Response) -> Response {
         if let Some(origin) = origin.filter(|origin| is_named(&self.ctx.options, origin)) {
             let headers = response.headers_mut();
@@ -160,7 +160,7 @@ fn too_long(bytes_max: usize) -> BodyError {
     BodyError(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
-/// Decompresses gzip data of at most `bytes_max` bytes.
+/// Decompresses gzip data. Fails if the result would exceed `bytes_max` bytes.
 pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, BodyError> {
     let mut unpacked = Vec::new();
     let most = bytes_max as u64 + 1;
@@ -174,7 +174,7 @@ fn is_named(options: &Options, origin: &HeaderValue) -> bool {
     options.list(ORIGINS.name).any(|known| known.as_bytes() == origin.as_bytes())
 }
 
-/// Compares in constant time for inputs of equal length.
+/// Whether two byte strings are equal. Runs in constant time for inputs of equal length.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     let pairs = one.iter().zip(other);
     one.len() == other.len() && pairs.fold(0, |sum, (one, other)| sum | (one ^ other)) == 0
@@ -204,7 +204,7 @@ pub(crate) fn later(refused: &WriteError) -> Response {
     response
 }
 
-/// Runs a source that passes every request to `take`.
+/// Runs an HTTP server for a pipe's source, and passes every request to the handler `take`.
 pub(crate) fn serve<F, A>(ctx: SourceContext, take: F) -> SourceFuture
 where
     F: Fn(Arc<RequestGuard>, Request) -> A + Clone + Send + Sync + 'static,
@@ -284,7 +284,7 @@ pub(crate) fn listener(
     Ok(HttpListener { at, ssl })
 }
 
-/// A header's value, or an empty string.
+/// Returns the value of the HTTP header `name`, or an empty string if it is missing.
 pub(crate) fn field(headers: &HeaderMap, name: HeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

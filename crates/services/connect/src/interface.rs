@@ -16,14 +16,14 @@ use crate::source_writer::SourceWriter;
 use crate::status::StatusReporter;
 use crate::worker_context::WorkerContext;
 
-/// The implementation of a source type.
+/// The implementation of one type of pipe source, such as `http` or `file`.
 #[derive(Clone, Copy)]
 pub(crate) struct Source {
     pub(crate) kind: &'static Kind,
     /// Whether only one node may run the source at a time.
     pub(crate) is_single_node: bool,
-    /// Converts sample input to items for `keld pipe test`, given the time in nanoseconds. Does no
-    /// I/O.
+    /// The function that converts sample input to pipe records for `keld pipe test`, given the
+    /// current time in nanoseconds. It does no I/O.
     pub(crate) sample: Sample,
     /// Runs the source until it fails. Dropping the future stops it.
     pub(crate) run: fn(SourceContext) -> SourceFuture,
@@ -40,7 +40,7 @@ pub(crate) const LEVEL_SCALE: Setting = Setting {
 
 type Sample = fn(&Options, &[u8], i64) -> Result<Vec<Item>, String>;
 
-/// A future that completes only with an error.
+/// The future that runs a pipe's source. It completes only if the source fails.
 pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, String>>;
 
 /// The configuration and services of a running source.
@@ -63,7 +63,7 @@ impl SourceContext {
     }
 }
 
-/// The implementation of a sink type.
+/// The implementation of one type of pipe sink, such as `http` or `postgres`.
 #[derive(Clone, Copy)]
 pub(crate) struct SinkKind {
     pub(crate) kind: &'static Kind,
@@ -84,8 +84,9 @@ pub(crate) struct SinkContext {
 
 /// Writes records to an external system, in order within each partition.
 pub(crate) trait Sink: Send {
-    /// Called when a partition is assigned. `note` is the metadata that [`write`](Self::write)
-    /// returned for the last committed offset, on any node. Later records will be redelivered.
+    /// Called when a partition is assigned to the sink. `note` is the metadata that
+    /// [`write`](Self::write) returned for the partition's last committed offset, possibly on
+    /// another node. Records after that offset will be redelivered.
     fn begin<'a>(
         &'a mut self,
         _partition: &'a TopicPartition,
@@ -97,12 +98,13 @@ pub(crate) trait Sink: Send {
     /// Called when partitions are revoked or lost. The sink discards their buffered records.
     fn leave(&mut self, _partitions: &[TopicPartition]) {}
 
-    /// Writes a batch. On success every item is durable, unless it is reported as refused,
-    /// deferred or buffered. After an error the same batch is retried.
+    /// Writes a batch of records to the sink's destination. On success every record is durable,
+    /// unless the result reports it as refused, deferred or buffered. After an error the same batch
+    /// is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>>;
 
-    /// Flushes the buffers that are due, or all if `is_last`, and returns the offsets to commit.
-    /// Called at least once per second.
+    /// Flushes the sink's buffered records that are due, or all of them if `is_last`, and returns
+    /// the offsets to commit. Called at least once per second.
     fn settle(
         &mut self,
         _is_last: bool,
@@ -111,7 +113,7 @@ pub(crate) trait Sink: Send {
     }
 }
 
-/// Consecutive items of one partition.
+/// Consecutive records of one partition that are passed to a sink together.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) partition: TopicPartition,
@@ -125,22 +127,26 @@ pub(crate) struct Batch {
 /// The result of writing a batch to a sink.
 #[derive(Debug, Default)]
 pub(crate) struct WriteOutcome {
-    /// Metadata to commit with the offset.
+    /// Sink-specific metadata that is committed to the consumer group together with the batch's
+    /// offset.
     pub(crate) note: String,
-    /// Permanently rejected items: their index in the batch, and the reason.
+    /// The records that the sink's destination rejected permanently, each as its index in the batch
+    /// and the reason.
     pub(crate) refused: Vec<(usize, String)>,
-    /// The index of the first item that must wait for records of other partitions, and the reason. It
-    /// and all later items are not written, and are redelivered.
+    /// The index in the batch of the first record that the sink postponed, and the reason. That
+    /// record must wait for records of other partitions. It and all later records are not written,
+    /// and are redelivered.
     pub(crate) deferred: Option<(usize, String)>,
     /// Whether the batch was only buffered. [`Sink::settle`] then reports when it is durable.
     pub(crate) is_buffered: bool,
 }
 
-/// A failure of the destination, not of a record. The batch is retried.
+/// A failure of a sink's destination rather than of one record. The sink's write of the whole batch
+/// is retried.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SinkError {
     pub(crate) reason: String,
-    /// The shortest backoff that the destination asks for.
+    /// The minimum time to wait before retrying, as requested by the sink's destination.
     pub(crate) retry_after: Duration,
 }
 

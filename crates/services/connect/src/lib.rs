@@ -48,7 +48,8 @@ pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, String
     lookups::latest(client, pipe).await
 }
 
-/// The items that a pipe would read from sample input at time `now_ns`. Does no I/O.
+/// Parses `bytes` as sample input for the pipe's source, and returns the records that the source
+/// would read at time `now_ns`. Does no I/O.
 pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     match &pipe.way {
         PipeDirection::In { kind, options, .. } => match connector_types::source(kind) {

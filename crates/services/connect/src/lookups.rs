@@ -19,13 +19,15 @@ use crate::decoding::decode;
 /// schema of a `convert` transform is refreshed.
 const POLL: Duration = Duration::from_secs(1);
 
-/// How often to check whether a lookup topic was recreated or has new partitions.
+/// How often to check whether a topic that an `enrich` transform reads was recreated or has new
+/// partitions.
 const METADATA_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The backoff while a partition has no leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// The maximum number of bytes per fetch while a pipe's lookup topics are first loaded.
+/// The maximum number of bytes per fetch while the topics of a pipe's `enrich` transforms are first
+/// loaded.
 const READ_BYTES_MAX: i32 = 1 << 20;
 
 /// The topic contents and the schema that the `enrich` and `convert` transforms of one running pipe
@@ -37,11 +39,12 @@ pub(crate) struct Lookups {
     is_read: watch::Sender<bool>,
 }
 
-/// The id and partitions of each lookup topic. The id reveals a recreated topic.
+/// The ID and partitions of each topic that `enrich` transforms read. A changed ID reveals a
+/// recreated topic.
 type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
 
-/// The lookup tables after their topics were read to the end, with the offsets from which to
-/// continue.
+/// The lookup tables of a pipe's `enrich` transforms after their topics were read to the end, with
+/// the offsets from which to continue reading.
 struct LoadedLookups {
     latest: LookupTables,
     topics: Topics,
@@ -72,7 +75,8 @@ impl Lookups {
         self.pipe.carry(item, &self.latest.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Keeps the lookup data current. Returns only on failure.
+    /// Keeps the lookup tables of the `enrich` transforms and the schema of the `convert` transform
+    /// up to date. Returns only on failure.
     pub(crate) async fn keep(&self, client: &Client) -> Result<Infallible, String> {
         loop {
             let LoadedLookups { latest, topics, next, schemas } = read(client, &self.pipe).await?;
@@ -153,7 +157,8 @@ impl Lookups {
     }
 }
 
-/// Loads a pipe's lookup data once.
+/// Loads the lookup tables of a pipe's `enrich` transforms and the schema of its `convert`
+/// transform once, without following updates.
 pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, String> {
     read(client, pipe).await.map(|read| read.latest)
 }
@@ -212,7 +217,8 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, String> {
     Ok(LoadedLookups { latest, topics, next, schemas })
 }
 
-/// The latest schema of the pipe's `convert` subject, if it has one.
+/// Fetches the latest schema of the subject that the pipe's `convert` transform names. Returns
+/// `None` if the pipe has no such transform, and fails if the subject has no schema.
 async fn registered(
     schemas: &mut Schemas,
     pipe: &Pipe,

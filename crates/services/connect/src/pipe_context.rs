@@ -12,13 +12,14 @@ use tokio_util::sync::CancellationToken;
 use crate::status::StatusReporter;
 use crate::worker_context::WorkerContext;
 
-/// The group session timeout, after which another node takes over.
+/// The session timeout of a pipe's consumer group. After it, another node takes over the work of an
+/// unresponsive member.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The group heartbeat interval.
+/// The heartbeat interval of a pipe's consumer group.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The timeout for leaving the group.
+/// The timeout for leaving a pipe's consumer group.
 pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The configuration, status and cancellation token of one pipe on this node.

@@ -23,13 +23,13 @@ use crate::worker_context::WorkerContext;
 const VERSION: u32 = 3 << 16;
 const TLS_REQUEST: u32 = 80_877_103;
 
-/// The maximum message size. PostgreSQL allows rows of a gigabyte, but larger rows would not fit
-/// into a record.
+/// The maximum size in bytes of a message from the PostgreSQL server. PostgreSQL allows rows of a
+/// gigabyte, but rows above this limit would not fit into a Kafka record.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const READ_BYTES: usize = 64 * 1024;
 
-/// The timeout for connecting, and by default for each response.
+/// The timeout for connecting to PostgreSQL, and by default for each of its responses.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The SQLSTATE of a missing privilege.
@@ -90,8 +90,8 @@ impl PgConfig {
         })
     }
 
-    /// Adds the statement that grants `privilege`, such as `SELECT ON orders`, to a privilege error.
-    /// Returns other errors unchanged.
+    /// If `error` is a PostgreSQL permission error, adds the `GRANT` statement for `privilege`,
+    /// such as `SELECT ON orders`, to its text. Returns other errors unchanged.
     pub(crate) fn suggest_grant(&self, error: String, privilege: &str) -> String {
         if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
             return error;
@@ -115,25 +115,25 @@ pub(crate) struct PgConnection {
 
 /// One element of a streamed query result.
 pub(crate) enum Row {
-    /// The column names and types.
+    /// The names and types of the columns in a query result.
     Columns(Vec<(String, Type)>),
     Values(Vec<Option<String>>),
     End,
 }
 
-/// Frames a protocol message.
+/// Encodes a PostgreSQL protocol message from its optional type byte `kind` and its `content`.
 fn message(kind: Option<u8>, content: &[u8]) -> Vec<u8> {
     let length = u32::try_from(content.len() + 4).unwrap_or(u32::MAX);
     kind.into_iter().chain(length.to_be_bytes()).chain(content.iter().copied()).collect()
 }
 
-/// The SQLSTATE code at the end of a server error.
+/// Extracts the SQLSTATE code from the end of a formatted PostgreSQL error message.
 pub(crate) fn sqlstate(error: &str) -> &str {
     error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
 }
 
-/// Whether a server error is caused by the rows: a cardinality violation, data exception, constraint
-/// violation, or a value too large for an index.
+/// Whether a PostgreSQL error was caused by the data being written: a cardinality violation, data
+/// exception, constraint violation, or a value too large for an index.
 pub(crate) fn is_data_error(server_error: &str) -> bool {
     let code = sqlstate(server_error);
     ["21", "22", "23", "54000"].iter().any(|class| code.starts_with(class))
@@ -288,13 +288,14 @@ impl PgConnection {
         })
     }
 
-    /// The length of the next message, once its header has arrived.
+    /// The length of the next message from the PostgreSQL server, or `None` until its header has
+    /// arrived.
     fn length(&self) -> Option<usize> {
         let length = self.received.get(1..5)?.try_into().ok()?;
         Some(usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX).saturating_add(1))
     }
 
-    /// Whether a complete message is buffered.
+    /// Whether a complete message from the PostgreSQL server is already in the receive buffer.
     pub(crate) fn has_more(&self) -> bool {
         self.length().is_some_and(|length| self.received.len() >= length)
     }
@@ -364,7 +365,8 @@ impl PgConnection {
         }
     }
 
-    /// Runs a query with `N` columns. `NULL` becomes an empty string.
+    /// Runs a query that returns `N` columns, and collects its rows as text. `NULL` becomes an
+    /// empty string.
     pub(crate) async fn texts<const N: usize>(
         &mut self,
         sql: &str,
@@ -376,13 +378,13 @@ impl PgConnection {
         self.rows(sql).await?.into_iter().map(row).collect()
     }
 
-    /// Runs a query for one value, which is empty if there is no row.
+    /// Runs a query and returns its single value as text, or an empty string if there is no row.
     pub(crate) async fn value(&mut self, sql: &str) -> Result<String, String> {
         Ok(self.texts(sql).await?.pop().map(|[value]| value).unwrap_or_default())
     }
 
-    /// Runs statements. The inner error is a server error, after which the connection is still
-    /// usable.
+    /// Runs SQL statements that PostgreSQL may reject. The inner error is the server's rejection,
+    /// after which the connection is still usable.
     pub(crate) async fn attempt(&mut self, sql: &str) -> Result<Result<(), String>, String> {
         self.ask(sql).await?;
         let mut done = Ok(());
@@ -401,13 +403,15 @@ impl PgConnection {
             .await
     }
 
-    /// The columns of a table's record keys: its replica identity index, or else its primary key.
+    /// Returns the columns that form the Kafka record key for changes of table `oid`: those of its
+    /// replica identity index, or else of its primary key.
     pub(crate) async fn record_key(&mut self, oid: u32) -> Result<Vec<String>, String> {
         let is_key = "CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
         self.index_columns(&oid.to_string(), is_key).await
     }
 
-    /// The key columns of the index that satisfies `condition`, without its `INCLUDE` columns.
+    /// Returns the key columns of the PostgreSQL index that satisfies the SQL `condition`, without
+    /// its `INCLUDE` columns.
     async fn index_columns(
         &mut self,
         relation: &str,
@@ -456,7 +460,8 @@ impl PgConnection {
         }
     }
 
-    /// Confirms that changes up to the LSN `place` are written, so the server may remove their WAL.
+    /// Tells PostgreSQL that all changes up to the LSN `place` have been written to topics, so that
+    /// it may remove their WAL.
     pub(crate) async fn confirm(
         &mut self,
         place: u64,

@@ -123,7 +123,8 @@ impl SinkRunner<'_> {
         }
     }
 
-    /// Pauses a partition, and reads it again from `offset` afterwards.
+    /// Pauses a partition briefly because the sink postponed its record at `offset`, and seeks back
+    /// so that the record is consumed again.
     fn defer(
         &mut self,
         partition: &TopicPartition,
@@ -158,8 +159,8 @@ impl SinkRunner<'_> {
         Ok(())
     }
 
-    /// Commits the offsets in `safe` to the pipe's consumer group, with the sink's `note` as their
-    /// metadata.
+    /// Commits the offsets in `safe` to the pipe's consumer group, with `note` from the sink as the
+    /// commit metadata.
     async fn commit(&mut self, safe: Vec<(TopicPartition, Offset)>, note: &str) {
         let offset = |offset| OffsetAndMetadata { offset, metadata: note.to_owned() };
         let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));
@@ -194,8 +195,8 @@ impl SinkRunner<'_> {
         Ok(is_changed)
     }
 
-    /// Transforms and writes a batch, retrying indefinitely. Returns false if the group rebalanced
-    /// meanwhile.
+    /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
+    /// Returns false if the consumer group rebalanced meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
@@ -270,8 +271,8 @@ impl SinkRunner<'_> {
         Ok(is_same)
     }
 
-    /// Waits while polling with all partitions paused, to stay in the group. Returns false on a
-    /// rebalance.
+    /// Waits for `pause`, and keeps polling with all partitions paused so that the consumer stays
+    /// in its group. Returns false if the group rebalances.
     async fn rest(&mut self, pause: Duration) -> Result<bool, String> {
         let clock = Arc::clone(&self.job.place.env.clock);
         let until = clock.monotonic() + pause;

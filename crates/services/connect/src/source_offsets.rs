@@ -30,10 +30,12 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// The timeout for closing the transactional producer.
 const CLOSE_MAX: Duration = Duration::from_secs(30);
 
-/// The maximum number of attempts for a commit that gets no response.
+/// The maximum number of attempts to commit a Kafka transaction when the commit request gets no
+/// response.
 const ENDINGS_MAX: u32 = 5;
 
-/// Writes a source's records and positions transactionally.
+/// Writes a source's records and its read positions in the input (source offsets) to Kafka in one
+/// transaction.
 #[derive(Debug)]
 pub(crate) struct Positions {
     /// The producer that writes records and source positions in one transaction. `None` only during
@@ -46,16 +48,18 @@ pub(crate) struct Positions {
     prefix: String,
 }
 
-/// Whether source positions are per worker or shared by the cluster.
+/// Whether a source's read positions are stored separately for each worker or shared by the whole
+/// cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PositionScope {
-    /// Each worker has its own positions.
+    /// Each worker runs the source and stores its own read positions.
     Worker,
-    /// One worker at a time runs the source, and all share its positions.
+    /// Only one worker at a time runs the source, and all workers share the stored read positions.
     Cluster,
 }
 
-/// The name of a source partition, such as a file, and its position. `None` deletes the position.
+/// The name of one input of a source, such as a file, and how far it has been read. `None` deletes
+/// the stored position.
 pub(crate) type Position = (String, Option<Value>);
 
 /// Converts a source's position to the JSON that is stored.
@@ -64,7 +68,8 @@ pub(crate) fn to_value(position: &impl serde::Serialize) -> Value {
 }
 
 impl Positions {
-    /// Fences the previous instance of the pipe, and returns its committed positions.
+    /// Fences the transactional producer of the pipe's previous instance, and returns the read
+    /// positions that the source last committed.
     pub(crate) async fn begin(
         ctx: &SourceContext,
         scope: PositionScope,
@@ -90,8 +95,8 @@ impl Positions {
         Ok((Self { producer: Some(producer), env: client.env().clone(), prefix }, known))
     }
 
-    /// Writes items and positions atomically. After an error the source must restart from its
-    /// committed positions.
+    /// Writes a source's records and its new read positions in one Kafka transaction. After an
+    /// error the source must restart from its committed positions.
     pub(crate) async fn write(
         &mut self,
         ctx: &SourceContext,
@@ -161,7 +166,8 @@ impl Drop for Positions {
     }
 }
 
-/// Reads the committed positions whose keys start with `prefix`.
+/// Reads the committed source positions (how far each input has been read) whose record keys start
+/// with `prefix`.
 pub(crate) async fn read(
     client: &Client,
     prefix: &str,

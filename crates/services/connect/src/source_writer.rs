@@ -27,8 +27,8 @@ use crate::pipe_context::PipeContext;
 use crate::status::StatusReporter;
 use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 
-/// The timeout for reserving memory, and again for delivery. Clients typically give up after a
-/// minute.
+/// How long a source's write waits for space in the memory budget, and then again for its records
+/// to be acknowledged. The source's clients typically give up after a minute.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The estimated memory overhead per record in bytes.
@@ -38,7 +38,7 @@ const RECORD_BYTES: u64 = 200;
 /// small batches would limit throughput.
 pub(crate) const BATCH_BYTES: usize = 128 << 10;
 
-/// How many events of one sender are processed before it yields to others.
+/// How many events from one client a source processes before it yields the CPU to other clients.
 pub(crate) const TURN_EVENTS: usize = 64;
 
 /// An event as received by a source. Conversion to an [`Item`] is expensive, and is skipped for
@@ -59,10 +59,11 @@ impl IncomingEvent for Item {
     }
 }
 
-/// Event counts by class.
+/// The numbers of written and dropped events, by the name of their event class.
 pub(crate) type EventCounts = BTreeMap<String, Counts>;
 
-/// The reason why a write failed. Some of its events may have been written.
+/// The reason why a source failed to write a group of events to topics. Some of the events may have
+/// been written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum WriteError {
     /// The memory budget is exhausted. The client should retry later.
@@ -107,7 +108,8 @@ pub(crate) struct SourceWriter {
     end: CancellationToken,
 }
 
-/// The producers and known topics for one version of the event class configuration.
+/// The Kafka producers and the cache of output topics that a source uses for one version of the
+/// event class configuration.
 #[derive(Debug)]
 struct ClassState {
     classes: Arc<Classes>,
@@ -117,7 +119,7 @@ struct ClassState {
 
 /// A transformed record that is ready to be produced.
 pub(crate) struct PreparedRecord {
-    /// The name of the record's class, or empty for a dead-letter record.
+    /// The name of the record's event class, or empty for a dead-letter record.
     pub(crate) class: String,
     pub(crate) record: ProducerRecord,
 }
@@ -172,7 +174,8 @@ impl SourceWriter {
         }
     }
 
-    /// Waits, with a timeout, until the lookup data is loaded.
+    /// Waits, with a timeout, until the data that the pipe's `enrich` and `convert` transforms look
+    /// up has been loaded.
     pub(crate) async fn ready(&self) -> Result<(), WriteError> {
         let clock = &*self.client.env().clock;
         let ready =
@@ -190,7 +193,8 @@ impl SourceWriter {
         self.budget.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Locks the per-class state, and resets it if the class configuration has changed.
+    /// Locks the producers and the topic cache of the event classes, and resets them if the class
+    /// configuration has changed.
     fn class_state(&self) -> MutexGuard<'_, ClassState> {
         let mut class_state = self.class_state.lock().unwrap_or_else(PoisonError::into_inner);
         let classes = self.classes.borrow();
@@ -235,8 +239,9 @@ impl SourceWriter {
         Ok(producer)
     }
 
-    /// Applies the transforms and builds the record. Returns `None` if the item is filtered out,
-    /// and a dead-letter record if a transform fails or the topic would reject the record.
+    /// Applies the pipe's transforms to an event and builds the record to produce. Returns `None`
+    /// if the event is filtered out. Returns a dead-letter record if a transform fails or the topic
+    /// would reject the record.
     pub(crate) async fn prepare(
         &self,
         classes: &Classes,
@@ -293,13 +298,15 @@ impl SourceWriter {
         Ok(Some(PreparedRecord { class: String::new(), record }))
     }
 
-    /// Returns the event class whose settings apply to an output topic shared by several classes:
-    /// the pipe's `class` setting, or else the strictest settings of all classes.
+    /// Returns the event class whose settings configure an output topic that several classes share.
+    /// This is the class in the pipe's `class` setting. Without that setting, it combines the
+    /// strictest settings of all classes.
     fn mixed_class(&self, classes: &Classes) -> Class {
         if self.class.is_empty() { classes.strictest() } else { classes.get(&self.class).clone() }
     }
 
-    /// Writes events, and waits until each is acknowledged as its class requires.
+    /// Produces events to topics, and waits until each has the acknowledgement that its event class
+    /// requires.
     pub(crate) async fn write(
         &self,
         items: Vec<impl IncomingEvent>,
@@ -378,7 +385,8 @@ impl SourceWriter {
         self.settle(&mut sent, tally).await
     }
 
-    /// Applies sampling and load shedding. Returns false, and counts the event, if it is dropped.
+    /// Applies sampling and load shedding to one event of `class`. If the event is dropped, counts
+    /// it in `tally` and returns false.
     fn keeps(&self, class: &Class, is_slow: bool, tally: &mut EventCounts) -> bool {
         match self.budget().sample_or_shed(class, is_slow) {
             SamplingDecision::Kept => return true,
@@ -388,7 +396,8 @@ impl SourceWriter {
         false
     }
 
-    /// Reserves memory for an event. Returns `None` if the event is shed.
+    /// Reserves space for an event in the pipe's memory budget. Returns `None` if the event is
+    /// dropped by load shedding.
     async fn try_reserve<'a>(
         &'a self,
         class: &Class,

@@ -23,7 +23,7 @@ pub(crate) struct StatusReporter {
     /// A warning that the pipe's status shows in its `reason` field while the pipe is running.
     /// Empty if there is none.
     warning: Mutex<String>,
-    /// Wakes the status publisher.
+    /// Wakes the task that publishes pipe statuses when this pipe's status changes.
     news: Arc<Notify>,
 }
 
@@ -78,7 +78,7 @@ impl StatusReporter {
         self.news.notify_one();
     }
 
-    /// Adds to the event counts.
+    /// Adds `counts` to the event counts that the pipe's status reports.
     pub(crate) fn count(&self, counts: BTreeMap<String, Counts>) {
         let mut status = self.lock();
         for (class, more) in counts {
@@ -109,7 +109,8 @@ impl StatusPublisher {
         })
     }
 
-    /// Publishes changed statuses, and tombstones for pipes that no longer run here.
+    /// Writes the pipe statuses that have changed to `__keld_pipes`, and tombstones for the
+    /// statuses of pipes that no longer run on this node.
     pub(crate) async fn publish(&mut self, reports: &BTreeMap<String, Arc<StatusReporter>>) {
         let mut records = Vec::new();
         for (pipe, report) in reports {

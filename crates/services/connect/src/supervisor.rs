@@ -20,7 +20,7 @@ use crate::source_writer::SourceWriter;
 use crate::task_scope::TaskScope;
 use crate::worker_context::WorkerContext;
 
-/// The poll timeout of the group membership of a single-node source.
+/// The poll timeout of the consumer whose group membership elects the one node that runs a source.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs and restarts a pipe until it is cancelled.
@@ -101,8 +101,9 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
     }
 }
 
-/// Runs a single-node source while this node is the leader. The leader is the group member that is
-/// assigned the only partition of `__keld_pipes`.
+/// Runs a source that only one node may run at a time, for as long as this node is the leader. The
+/// leader is the member of the pipe's consumer group that is assigned the only partition of
+/// `__keld_pipes`.
 async fn run_as_leader(
     source: Source,
     ctx: SourceContext,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use keld_env::{BoxFuture, Env, Spawn, Wakeup};
 use tokio_util::sync::CancellationToken;
 
-/// Cancels all tasks spawned through its environment when it is dropped.
+/// A guard that, when dropped, cancels all tasks that were spawned through the `Env` created with
+/// it.
 #[derive(Debug, Default)]
 pub(crate) struct TaskScope(CancellationToken);
 

@@ -24,8 +24,9 @@ pub(crate) async fn create(admin: &Admin, new: NewTopic) -> Result<bool, ClientE
     }
 }
 
-/// The largest record that a pipe writes, whatever its topic allows. Also the `max.message.bytes` of
-/// the dead-letter topics that it creates, so that they keep oversized records whole.
+/// The maximum size in bytes of a record that a pipe writes, even if the topic allows more. Pipes
+/// also create dead-letter topics with this `max.message.bytes`, so that oversized records are
+/// stored there untruncated.
 pub(crate) const RECORD_BYTES_MAX: usize = 16 << 20;
 
 /// The maximum record size in bytes that is assumed for a topic whose configuration cannot be read:
@@ -51,8 +52,8 @@ pub(crate) fn batch_bytes(record: &ProducerRecord) -> usize {
     RECORD_OVERHEAD + length(&record.key) + length(&record.value) + headers.sum::<usize>()
 }
 
-/// The configuration by which a broker would reject a record. It is checked before the record is sent,
-/// because one rejected record fails its whole transaction.
+/// The topic configs that can make a broker reject a record. A pipe checks them before it sends a
+/// record, because one rejected record fails its whole transaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TopicLimits {
     pub(crate) record_bytes_max: usize,
@@ -85,7 +86,8 @@ pub(crate) enum TopicRole {
     DeadLetters,
 }
 
-/// Creates output topics on demand, and remembers the limits of those that are ready.
+/// Creates a pipe's output topics on demand, and caches the record limits of the topics that are
+/// known to exist.
 #[derive(Debug)]
 pub(crate) struct Topics {
     admin: Admin,
@@ -101,13 +103,14 @@ impl Topics {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The limits of a topic, if `ensure` has already succeeded for it.
+    /// Returns the cached limits that a topic's configs put on records, or `None` if `ensure` has
+    /// not yet succeeded for the topic.
     pub(crate) fn limits(&self, name: &str) -> Option<TopicLimits> {
         self.known().get(name).copied()
     }
 
-    /// Clears the cache of ready topics and their limits. Called after a broker has rejected a
-    /// record that the cached limits allowed.
+    /// Clears the cache of existing output topics and their record limits. Called after a broker
+    /// has rejected a record that the cached limits allowed.
     pub(crate) fn forget(&self) {
         self.known().clear();
     }
@@ -160,8 +163,9 @@ impl Topics {
             .await)
     }
 
-    /// Reads and remembers a topic's limits. A pipe may lack `DESCRIBE_CONFIGS`, so a failure only
-    /// means that `assumed_bytes_max` applies.
+    /// Reads the limits that a topic's configs put on records, and caches them. If the read fails,
+    /// for example without the `DESCRIBE_CONFIGS` permission, the size limit is taken to be
+    /// `assumed_bytes_max`.
     async fn read_limits(&self, name: &str, assumed_bytes_max: usize) -> TopicLimits {
         let topic = ConfigResource::new(ConfigResourceType::Topic, name);
         let configs = self.configs(&topic).await.unwrap_or_default();

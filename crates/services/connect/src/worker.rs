@@ -27,7 +27,7 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff when `__keld_pipes` is missing or cannot be read.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// How long pipes have to leave their groups when the node stops.
+/// How long a stopping node waits for its pipes to leave their consumer groups.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to the pipes that run in this process.
@@ -37,7 +37,8 @@ pub struct PipeWorker {
     tasks: TaskTracker,
     /// The statuses of standalone pipes, which are not stored in the cluster.
     own: BTreeMap<String, Arc<StatusReporter>>,
-    /// The statuses of the cluster's pipes.
+    /// The status reporters, by pipe name, of the pipes that are configured in the cluster and run
+    /// on this node.
     reports: watch::Sender<BTreeMap<String, Arc<StatusReporter>>>,
 }
 
@@ -50,7 +51,8 @@ struct RunningPipe {
 }
 
 impl PipeWorker {
-    /// Stops all pipes and leaves their groups, so that other nodes take over immediately.
+    /// Stops all pipes on this node and leaves their consumer groups, so that other nodes take over
+    /// immediately.
     pub async fn stop(&self, place: &WorkerContext) {
         self.end.cancel();
         self.tasks.close();
@@ -64,7 +66,8 @@ impl PipeWorker {
         }
     }
 
-    /// The statuses of the standalone pipes.
+    /// Returns the statuses of the standalone pipes, which run only in this process and are not
+    /// stored in the cluster.
     pub fn state(&self, place: &WorkerContext) -> State {
         let status = |(pipe, report): (&String, &Arc<StatusReporter>)| {
             ((pipe.clone(), place.name.clone()), report.status())

@@ -14,7 +14,8 @@ pub struct WorkerContext {
     pub env: Env,
     /// The client for the cluster.
     pub client: Client,
-    /// The worker's name in statuses and positions: a node id or a host name.
+    /// The name that identifies this process in pipe statuses and stored source positions: a node
+    /// ID or a host name.
     pub name: String,
     /// The directories that pipes may read and write.
     pub folders: AllowedDirectories,
@@ -54,12 +55,13 @@ impl WorkerContext {
 pub enum AllowedDirectories {
     /// Pipes may access any path.
     Any,
-    /// Only paths inside these directories, after resolving symbolic links.
+    /// Pipes may access only paths inside these directories, after symbolic links are resolved.
     Below(Vec<PathBuf>),
 }
 
 impl AllowedDirectories {
-    /// Checks that an existing path is allowed. The error names the option to change.
+    /// Checks that pipes may access `path`, which must exist. The error names the option that the
+    /// user must change to allow it.
     pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
         let Self::Below(folders) = self else { return Ok(()) };
         let real = path.canonicalize().map_err(|error| format!("{}: {error}", path.display()))?;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use keld_types::Backoff;
 
-/// The maximum backoff. Running this long without a failure resets the backoff.
+/// The maximum delay before a failed pipe is restarted. The backoff is reset once the pipe has run
+/// this long without a failure.
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Exponential backoff from 1 to 60 seconds.
@@ -18,7 +19,8 @@ impl Default for RestartBackoff {
 }
 
 impl RestartBackoff {
-    /// Records a failure after running for `ran`, and returns how long to wait.
+    /// Records that a pipe failed after running for the time `ran`, and returns how long to wait
+    /// before restarting it.
     pub fn failed(&mut self, ran: Duration) -> Duration {
         if ran >= DELAY_MAX {
             self.0.reset();

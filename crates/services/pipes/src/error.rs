@@ -2,16 +2,17 @@
 
 use keld_schemas::protobuf::wire::Malformed;
 
-/// The reason why a request body or a sample cannot be parsed.
+/// The reason why a source cannot parse a request body or sample input.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InputError {
     /// The body is not text in a supported encoding.
     #[error("the body is not valid JSON: {0}")]
     Encoding(String),
-    /// A value has a syntax error.
+    /// One of the JSON values in a request body has a syntax error.
     #[error("value {number} of the body is not valid JSON: {reason}")]
     Json {
-        /// The value's position in the body, starting at 1.
+        /// The position of the invalid JSON value among the values in the request body, starting at
+        /// 1.
         number: usize,
         /// The parser's message, with line and column.
         reason: String,
@@ -24,7 +25,7 @@ pub enum InputError {
     Protobuf,
 }
 
-/// The reason why a change of pipes or classes is not allowed.
+/// The reason why a requested change of the pipes or event classes is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
     /// The pipe to pause, resume or delete does not exist.
@@ -35,7 +36,7 @@ pub enum ChangeError {
         /// An existing pipe with a similar name.
         similar: Option<String>,
     },
-    /// A pipe of this name exists, and the change may not replace it.
+    /// A pipe with this name already exists, and the request does not allow replacing it.
     #[error("pipe {0} already exists with different settings")]
     AlreadyExists(String),
     /// The settings are invalid. The message suggests a correction.

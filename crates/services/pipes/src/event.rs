@@ -21,11 +21,11 @@ pub struct Event {
     pub logger: String,
     /// The log message.
     pub msg: String,
-    /// The name of the application.
+    /// The name of the application that logged the event.
     pub service: String,
-    /// The id of the event's trace.
+    /// The distributed tracing trace ID of the log event.
     pub trace_id: String,
-    /// The id of the event's span.
+    /// The distributed tracing span ID of the log event.
     pub span_id: String,
     /// The log event's remaining fields, which have no dedicated field in the normalized form.
     pub attrs: Map<String, Value>,
@@ -102,8 +102,8 @@ impl Event {
         event
     }
 
-    /// The level that [`Self::of_json`] would find, if it can be read without normalizing the
-    /// event.
+    /// Returns the log level of a JSON event without the cost of normalizing it with
+    /// [`Self::of_json`]. Returns `None` if the level cannot be found that way.
     pub fn level_of(value: &Value) -> Option<&str> {
         let level = LEVELS.iter().find_map(|name| value.get(name))?.as_str()?.trim();
         let is_name = level.is_ascii() && level.starts_with(char::is_alphabetic);

@@ -22,7 +22,7 @@ use crate::level::Level;
 pub struct Class {
     /// The name of the event class, such as `normal`.
     pub name: String,
-    /// The log levels that belong to the class, as clients spell them.
+    /// The log levels whose events belong to this event class, as clients spell them.
     pub levels: Vec<String>,
     /// The producer `acks` that an event of this class needs before the client that sent it gets a
     /// response.
@@ -30,11 +30,13 @@ pub struct Class {
     /// The topic config `keld.durability` for this event class's topics: `fsync`, `replicated` or
     /// `memory`.
     pub durability: String,
-    /// `min.insync.replicas` of the class's topics, capped at the number of brokers.
+    /// The `min.insync.replicas` config of this event class's topics, capped at the number of
+    /// brokers.
     pub replicas_min: u16,
-    /// `retention.ms` of the class's topics.
+    /// The `retention.ms` config of this event class's topics.
     pub retention_ms: i64,
-    /// The share of a pipe's memory budget that the class may fill.
+    /// The event class's priority, which sets the share of a pipe's memory budget that its events
+    /// may fill.
     pub priority: Priority,
     /// What happens to events of this class once it has filled its share of the pipe's memory
     /// budget.
@@ -56,9 +58,11 @@ pub enum Priority {
 /// The policy for events that exceed their class's share of the memory budget.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Overload {
-    /// Apply backpressure: the client waits.
+    /// When an event class has filled its share of the memory budget, apply backpressure: the
+    /// client waits.
     Wait,
-    /// Keep one event in ten once half of the class's share is used, and none once it is full.
+    /// Keep one event in ten once the event class has used half of its share of the memory budget,
+    /// and none once the share is full.
     Sample,
     /// Drop the events that exceed their class's share of the memory budget.
     Shed,
@@ -101,7 +105,8 @@ const DURABILITIES: [&str; 3] = ["fsync", "replicated", "memory"];
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
-/// The maximum number of classes, since each has its own producers and topics.
+/// The maximum number of event classes. It is limited because each class has its own producers and
+/// topics.
 const CLASSES_MAX: usize = 20;
 
 /// The configured event classes.
@@ -145,7 +150,7 @@ impl Default for Classes {
 }
 
 impl Classes {
-    /// Parses class settings on top of the built-in classes.
+    /// Parses the settings of the event classes, and applies them on top of the built-in classes.
     pub fn parse(settings: &BTreeMap<String, String>) -> Result<Self, String> {
         let mut classes = Self::default();
         let usual = Class { levels: Vec::new(), ..classes.get(DEFAULT_CLASS).clone() };
@@ -177,8 +182,8 @@ impl Classes {
         Ok(classes)
     }
 
-    /// Removes explicitly assigned levels from the classes that have them by default. Fails if two
-    /// classes claim one level.
+    /// If `settings` assigns a log level to an event class, removes that level from the class that
+    /// has it by default. Fails if two classes are assigned the same level.
     fn settle(&mut self, settings: &BTreeMap<String, String>) -> Result<(), String> {
         let mut given: BTreeMap<String, String> = BTreeMap::new();
         let is_given = |class: &Class| settings.contains_key(&format!("{}.levels", class.name));
@@ -198,12 +203,12 @@ impl Classes {
         Ok(())
     }
 
-    /// Iterates over all classes.
+    /// Iterates over all event classes.
     pub fn iter(&self) -> impl Iterator<Item = &Class> {
         self.0.iter()
     }
 
-    /// The class with this name, if any.
+    /// Returns the event class called `name`, if there is one.
     pub fn find(&self, name: &str) -> Option<&Class> {
         self.0.iter().find(|class| class.name == name)
     }
@@ -214,7 +219,8 @@ impl Classes {
         self.find(name).or_else(|| self.find(DEFAULT_CLASS)).unwrap_or(&self.0[0])
     }
 
-    /// The class of a log level: by its exact name first, then by its normalized [`Level`].
+    /// Returns the event class for the log level `word`. It looks for the exact level name first,
+    /// and then for the normalized [`Level`].
     pub fn of_level(&self, word: &str) -> &Class {
         let of = |word: &str| {
             let mut classes = self.0.iter();
@@ -224,7 +230,8 @@ impl Classes {
         of(word).or_else(known).unwrap_or_else(|| self.get(DEFAULT_CLASS))
     }
 
-    /// The topic settings for events of mixed classes: the strictest value of each.
+    /// Returns an event class that has the strictest value of each topic setting among all classes.
+    /// It configures topics that several classes share.
     pub fn strictest(&self) -> Class {
         let mut strictest = self.get(DEFAULT_CLASS).clone();
         let worth =
@@ -242,7 +249,7 @@ impl Classes {
         strictest
     }
 
-    /// All settings of all classes, in the form that [`Self::parse`] accepts.
+    /// Returns the settings of all event classes, in the form that [`Self::parse`] accepts.
     pub fn settings(&self) -> BTreeMap<String, String> {
         let of = |class: &Class| {
             class.settings().map(|(name, value)| (format!("{}.{name}", class.name), value))
@@ -294,7 +301,7 @@ impl Class {
         ]
     }
 
-    /// The topic configs for this class in a cluster of `brokers` brokers.
+    /// Returns the configs for a topic of this event class, in a cluster of `brokers` brokers.
     pub fn of_topic(&self, brokers: usize) -> BTreeMap<String, String> {
         let replicas = brokers.min(self.replicas_min.into()).max(1);
         [

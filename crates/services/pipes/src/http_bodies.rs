@@ -4,8 +4,8 @@ use serde_json::{Deserializer, Value};
 
 use crate::error::InputError;
 
-/// The JSON values of a body, in order. One invalid value rejects the whole body, and the error
-/// names it.
+/// Parses the JSON values in an HTTP request body, in order. One invalid value fails the whole
+/// body, and the error says which value it is.
 pub fn values(body: &[u8]) -> Result<Vec<Value>, InputError> {
     let body = body.strip_prefix(&keld_config::UTF_8_MARK).unwrap_or(body);
     of_utf_8(body).or_else(|reason| match keld_config::Text::decode(body.to_vec()) {

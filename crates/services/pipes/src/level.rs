@@ -3,17 +3,17 @@
 /// A normalized log level. Each corresponds to four OpenTelemetry severity numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Level {
-    /// Fine-grained tracing.
+    /// The log level for fine-grained tracing.
     Trace,
-    /// Debugging information.
+    /// The log level for debugging information.
     Debug,
-    /// Normal operation.
+    /// The log level for normal operation.
     Info,
-    /// A problem from which the application recovered.
+    /// The log level for a problem from which the application recovered.
     Warn,
-    /// A failed operation.
+    /// The log level for a failed operation.
     Error,
-    /// A failure that stopped the application or needs immediate attention.
+    /// The log level for a failure that stopped the application or needs immediate attention.
     Fatal,
 }
 
@@ -35,7 +35,7 @@ pub(crate) const SEVERITIES: [&str; 8] =
     ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 
 impl Level {
-    /// The level's name in normalized events.
+    /// Returns the name under which this log level appears in normalized log events.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Trace => "trace",
@@ -120,9 +120,9 @@ pub enum LevelScale {
     Bunyan,
     /// Log4j's numeric levels: 100 (fatal) to 600 (trace).
     Log4j,
-    /// Go's `log/slog`: −4 (debug) to 8 (error).
+    /// The numeric log levels of Go's `log/slog`: −4 (debug) to 8 (error).
     Slog,
-    /// Go's zap: −1 (debug) to 5 (fatal).
+    /// The numeric log levels of the Go library zap: −1 (debug) to 5 (fatal).
     Zap,
 }
 
@@ -132,7 +132,8 @@ impl LevelScale {
     pub const NAMES: [&'static str; 8] =
         ["auto", "syslog", "otel", "python", "bunyan", "log4j", "slog", "zap"];
 
-    /// Parses one of [`Self::NAMES`]. Any other name gives [`Self::Auto`].
+    /// Parses the name of a scale of numeric log levels, one of [`Self::NAMES`]. Any other name
+    /// gives [`Self::Auto`].
     pub fn of_name(name: &str) -> Self {
         match name {
             "syslog" => Self::Syslog,
@@ -146,7 +147,8 @@ impl LevelScale {
         }
     }
 
-    /// The level of a number in the named field, or `None` if the scale does not have it.
+    /// Converts the numeric log level `number`, read from the JSON field `field`, according to this
+    /// scale. Returns `None` if the scale has no level for that number.
     pub(crate) fn level(self, field: &str, number: i64) -> Option<Level> {
         Some(match (self, number) {
             (Self::Auto | Self::Syslog, 0..=7) => {

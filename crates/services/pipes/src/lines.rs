@@ -96,13 +96,15 @@ impl Encoding {
 /// A line, a multiline event, or a part of an oversized line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TextSegment {
-    /// The text without its line terminator.
+    /// The text of the line or multiline event, without its final line terminator.
     pub text: String,
     /// The byte position in the input after this text and its line terminator.
     pub end: u64,
-    /// Whether the bytes were invalid in the detected encoding.
+    /// Whether the text's encoding had to be guessed, because its bytes were invalid in the
+    /// encoding detected for the input.
     pub is_guessed: bool,
-    /// The part number within an oversized line, starting at 1. 0 for a complete line.
+    /// If this text is one part of a line that was split for being too long, the number of the
+    /// part, starting at 1. It is 0 for a complete line.
     pub part: u32,
 }
 
@@ -112,27 +114,30 @@ pub struct LineFramer {
     encoding: Encoding,
     bytes_max: usize,
     pending: BytesMut,
-    /// The length of the prefix of `pending` that is known to have no newline.
+    /// How many bytes at the start of the `pending` buffer have already been searched and contain
+    /// no newline.
     searched: usize,
     /// The position in the input, in bytes, of the first byte in the `pending` buffer.
     position: u64,
-    /// How many parts of the current line have been emitted.
+    /// How many parts of the current line have been emitted. A line is emitted in parts if it
+    /// exceeds the size limit.
     parts: u32,
 }
 
 impl LineFramer {
-    /// Starts at `position`, which must be the start of a line.
+    /// Creates a line splitter that starts at byte `position` of its input, which must be the start
+    /// of a line.
     pub fn new(position: u64, encoding: Encoding, bytes_max: usize) -> Self {
         let pending = BytesMut::new();
         Self { encoding, bytes_max: bytes_max.max(8), pending, searched: 0, position, parts: 0 }
     }
 
-    /// The stream position of the next byte to push.
+    /// Returns the byte position in the input at which the next pushed bytes start.
     pub fn position(&self) -> u64 {
         self.position + self.pending.len() as u64
     }
 
-    /// Appends bytes from the stream.
+    /// Appends the next bytes of the input to the buffer that is split into lines.
     pub fn push(&mut self, bytes: &[u8]) {
         self.pending.extend_from_slice(bytes);
     }
@@ -164,8 +169,9 @@ impl LineFramer {
         None
     }
 
-    /// Skips zero bytes before a line. They fill a file that was truncated while its writer kept its
-    /// position. The last byte is kept, so that [`Self::rest`] can report the end of the file.
+    /// Skips the NUL bytes that precede a line. They appear when a file is truncated while its
+    /// writer keeps its old position. The last buffered byte is kept, so that [`Self::rest`] can
+    /// report the end of the file.
     fn skip_hole(&mut self) {
         if self.encoding == Encoding::Utf8 && self.parts == 0 {
             let zeros = self.pending.iter().take_while(|byte| **byte == 0).count();
@@ -176,7 +182,8 @@ impl LineFramer {
         }
     }
 
-    /// Flushes the unterminated last line at the end of the stream.
+    /// Removes and returns the last line if it has no line terminator. Called at the end of the
+    /// input.
     pub fn rest(&mut self) -> Option<TextSegment> {
         if self.pending.is_empty() {
             return None;
@@ -245,7 +252,8 @@ impl MultilineAggregator {
         Self { begins, bytes_max, held: None }
     }
 
-    /// Adds a line, and returns the event that it completes, if any.
+    /// Adds a line to the multiline aggregator. Returns a multiline event if this line shows that
+    /// the event is complete.
     pub fn push(&mut self, piece: TextSegment) -> Option<TextSegment> {
         if matches!(self.begins, MultilineStart::Each) {
             return Some(piece);

@@ -16,15 +16,15 @@ use crate::time;
 pub struct Line<'a> {
     /// The log level, and the word from which it was inferred.
     pub level: Option<(Level, &'a str)>,
-    /// The program name, if the line has one.
+    /// The name of the program that wrote the log line, if the line contains it.
     pub program: Option<&'a str>,
     /// Nanoseconds since the epoch, if the line starts with a full date and time.
     pub time_ns: Option<i64>,
-    /// The text after the timestamp.
+    /// The text of the log line that follows its leading timestamp.
     pub message: &'a str,
 }
 
-/// How many leading words are searched for a level.
+/// How many words at the start of a log line are searched for a log level.
 const LEVEL_WORDS_MAX: usize = 12;
 
 impl<'a> Line<'a> {
@@ -41,7 +41,8 @@ impl<'a> Line<'a> {
 }
 
 impl Event {
-    /// Normalizes a log line. A JSON object is read by its fields.
+    /// Converts a log line to a normalized event. If the line is a JSON object, the event is built
+    /// from its fields.
     pub fn of_line(text: &str, now_ns: i64) -> Self {
         Self::of_line_scaled(text, now_ns, LevelScale::Auto)
     }
@@ -103,7 +104,8 @@ fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
     (Some((level, number)), rest)
 }
 
-/// A date and time at the start of the line, perhaps in brackets, and the text after it.
+/// Parses a date and time at the start of a log line, which may be in brackets. Returns it in
+/// nanoseconds since the epoch, if there is one, and the remaining text.
 fn leading_time(text: &str) -> (Option<i64>, &str) {
     match time::leading(text.trim_start_matches(['[', ' '])) {
         Some((time, rest)) => (Some(time), rest.trim_start_matches([']', ' ', ':'])),

@@ -15,7 +15,7 @@ const RECORD_BYTES: u64 = 100;
 /// The lookup tables and the schema that a pipe's transforms use.
 #[derive(Clone, Debug)]
 pub struct LookupTables {
-    /// The schema with which `convert` serializes values.
+    /// The schema with which the pipe's `convert` transform serializes record values.
     pub schema: Option<RegisteredSchema>,
     topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
     bytes: u64,
@@ -29,7 +29,8 @@ impl LookupTables {
         Self { schema: None, topics, bytes: 0, bytes_max }
     }
 
-    /// Inserts, replaces or deletes the value of a key. Fails if the memory limit is exceeded.
+    /// Inserts, replaces or deletes a key's value in the lookup table of a topic. Fails if the
+    /// lookup tables exceed their memory limit.
     pub fn put(
         &mut self,
         topic: &str,
@@ -89,8 +90,8 @@ fn name_of(key: &[u8]) -> String {
     read.map_or_else(|| lossless_text(key).into_owned(), |key: Value| name(&key))
 }
 
-/// Extracts the row from a Debezium envelope, or returns the plain value. Returns `None` for a
-/// delete.
+/// Returns the JSON to store in a lookup table for a record value: the row if the value is a
+/// Debezium change event, or else the value itself. Returns `None` for a delete event.
 fn content(value: &[u8], old: Option<&str>) -> Option<Value> {
     let read = serde_json::from_slice(value);
     match read.unwrap_or_else(|_| lossless_text(value).into_owned().into()) {

@@ -11,13 +11,14 @@ use crate::event_class::{Class, Overload, Priority};
 /// The result of trying to reserve memory for an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// The memory is reserved.
+    /// Memory has been reserved for the event, which may now be processed.
     In,
     /// The event must wait until memory is released.
     Wait,
-    /// Too many events are waiting. The client must retry later.
+    /// The event is rejected because too many events are already waiting for memory. The client
+    /// must retry later.
     Busy,
-    /// The event is dropped.
+    /// The event is dropped by load shedding, because there is no memory for it.
     Shed,
 }
 
@@ -32,7 +33,7 @@ pub enum SamplingDecision {
     Shed,
 }
 
-/// Sampling keeps one event in this many.
+/// While events are sampled under load, one in every `SAMPLE` events is kept.
 const SAMPLE: u64 = 10;
 
 /// Accounts for the memory of a pipe's in-flight and waiting events.
@@ -60,8 +61,8 @@ impl MemoryBudget {
         }
     }
 
-    /// Decides whether to process an event. Call it once per event. `is_slow` means that the CPU is
-    /// saturated.
+    /// Decides whether an event is processed, or dropped by sampling or load shedding. Call it once
+    /// per event. `is_slow` means that the CPU is saturated.
     pub fn sample_or_shed(&mut self, class: &Class, is_slow: bool) -> SamplingDecision {
         match class.overload {
             Overload::Shed if is_slow => SamplingDecision::Shed,
@@ -94,7 +95,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Releases a reservation.
+    /// Returns `bytes` of reserved memory to the pipe's memory budget.
     pub fn release(&mut self, bytes: u64) {
         self.taken = self.taken.saturating_sub(bytes);
     }

@@ -16,7 +16,7 @@ use crate::error::InputError;
 use crate::event::Event;
 use crate::level::Level;
 
-/// The maximum nesting depth of values, which bounds stack use.
+/// The maximum nesting depth of the values in an OTLP log record, which bounds stack use.
 const DEPTH_MAX: usize = 50;
 
 /// The resource and instrumentation scope of a log record.
@@ -85,7 +85,7 @@ struct Record {
     name: String,
 }
 
-/// Decodes a Protobuf request into events.
+/// Decodes a Protobuf-encoded OTLP logs export request into log events.
 pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
     let mut events = Vec::new();
     for (_, resource_logs) in of(body, 1)? {
@@ -108,14 +108,15 @@ pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
     Ok(events)
 }
 
-/// The Protobuf response to an export of which `rejected` records were not accepted.
+/// Encodes the Protobuf response to an OTLP export request in which `rejected` log records were not
+/// accepted.
 pub fn partial_success(rejected: u64, message: &str) -> Vec<u8> {
     let content =
         [&[1 << 3], &*varint(rejected), &length_delimited(2, message.as_bytes())].concat();
     length_delimited(1, &content)
 }
 
-/// The Protobuf body of a failed export: a `google.rpc.Status`.
+/// Encodes the Protobuf response body for a failed OTLP export request: a `google.rpc.Status`.
 pub fn failure_status(code: u16, message: &str) -> Vec<u8> {
     [&[1 << 3], &*varint(code.into()), &length_delimited(2, message.as_bytes())].concat()
 }
@@ -220,7 +221,7 @@ fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
     Ok(found)
 }
 
-/// Decodes a JSON request into events.
+/// Decodes a JSON-encoded OTLP logs export request into log events.
 pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
     let request: Value = serde_json::from_slice(body)
         .map_err(|error| InputError::Json { number: 1, reason: error.to_string() })?;

@@ -30,7 +30,7 @@ use crate::transform::{Transform, steps};
 pub struct Kind {
     /// The name of the source or sink type, as given in a pipe's `source=` or `sink=` setting.
     pub name: &'static str,
-    /// A one-sentence description for users.
+    /// A one-sentence description of the source or sink type, shown to users.
     pub about: &'static str,
     /// The settings that this source or sink type accepts.
     pub settings: &'static [Setting],
@@ -46,7 +46,7 @@ pub struct Setting {
     pub default: Option<&'static str>,
     /// The type that the setting's value must have.
     pub form: SettingType,
-    /// A one-sentence description for users.
+    /// A one-sentence description of the setting, shown to users.
     pub about: &'static str,
 }
 
@@ -55,9 +55,9 @@ pub struct Setting {
 pub enum SettingType {
     /// A setting whose value may be any string.
     Text,
-    /// A string that is redacted in all output.
+    /// A setting whose value is a secret string, which is redacted in all output.
     Secret,
-    /// An integer in this inclusive range.
+    /// A setting whose value must be an integer in this inclusive range.
     Number(u64, u64),
     /// A setting whose value must be one of these words.
     Word(&'static [&'static str]),
@@ -66,7 +66,8 @@ pub enum SettingType {
 }
 
 impl SettingType {
-    /// The canonical spelling of an enumerated value, which is matched case-insensitively.
+    /// Returns the canonical spelling of `value` if the setting allows only a fixed list of words.
+    /// The words are matched case-insensitively.
     fn spelled(self, value: &str) -> &str {
         let Self::Word(words) = self else { return value };
         words.iter().copied().find(|word| word.eq_ignore_ascii_case(value)).unwrap_or(value)
@@ -139,9 +140,9 @@ pub struct Pipe {
     pub name: String,
     /// The pipe's source or sink.
     pub way: PipeDirection,
-    /// The transforms, in order.
+    /// The transforms that the pipe applies to each record, in order.
     pub steps: Vec<Transform>,
-    /// The dead-letter topic.
+    /// The name of the pipe's dead-letter topic.
     pub errors: String,
     /// The memory limit of the `enrich` lookup tables in bytes.
     latest_bytes_max: u64,
@@ -154,32 +155,32 @@ pub struct Pipe {
 /// The direction of a pipe, with its source or sink.
 #[derive(Clone, Debug)]
 pub enum PipeDirection {
-    /// From a source into topics.
+    /// A source pipe, which reads events from an external system and writes them to topics.
     In {
-        /// The source type.
+        /// The type of the pipe's source, such as `http` or `file`.
         kind: &'static Kind,
         /// The source's settings.
         options: Options,
         /// The output topic. `{class}` is replaced by each event's class.
         to: String,
-        /// The event class for events that no transform reclassifies. If empty, each event's log
-        /// level decides its class.
+        /// The event class that the source's events get unless a transform sets another. If empty,
+        /// each event's log level decides its class.
         class: String,
         /// The memory budget for in-flight events in bytes.
         memory_bytes: u64,
     },
-    /// From topics into a sink.
+    /// A sink pipe, which consumes topics and writes their records to an external system.
     Out {
-        /// The input topics.
+        /// The topics that the sink pipe consumes.
         from: Vec<String>,
-        /// The sink type.
+        /// The type of the pipe's sink, such as `http` or `postgres`.
         kind: &'static Kind,
         /// The sink's settings.
         options: Options,
     },
 }
 
-/// The default output topic.
+/// The default output topic of a source pipe. `{class}` is replaced by each event's class name.
 const TO: &str = "events-{class}";
 
 /// The placeholder for the event class in a topic name.
@@ -196,7 +197,7 @@ const LATEST_BYTES_MAX: u64 = 64 << 20;
 /// The smallest allowed value of the pipe's memory limits `memory.bytes` and `enrich.bytes.max`.
 const MEMORY_BYTES_MIN: u64 = 65_536;
 
-/// The settings that do not belong to a source or sink type.
+/// The names of the general pipe settings, which are not specific to a source or sink type.
 const COMMON: [&str; 10] = [
     "source",
     "to",
@@ -306,7 +307,7 @@ impl Pipe {
         Ok(Self { name, way, steps, errors, latest_bytes_max, nodes, settings })
     }
 
-    /// Checks that every class named by the pipe exists.
+    /// Checks that every event class that the pipe's configuration names exists in `classes`.
     pub fn check_classes(&self, classes: &Classes) -> Result<(), String> {
         let own = match &self.way {
             PipeDirection::In { class, .. } if !class.is_empty() => Some(&**class),
@@ -332,13 +333,13 @@ impl Pipe {
         self.steps.last().and_then(Transform::subject)
     }
 
-    /// Creates empty lookup tables for the pipe's transforms.
+    /// Creates empty lookup tables for the topics that the pipe's `enrich` transforms read.
     pub fn latest(&self) -> LookupTables {
         LookupTables::new(self.lookup_topics(), self.latest_bytes_max)
     }
 
-    /// Applies all transforms. Returns false if the item is filtered out. The error has the failed
-    /// transform's key, such as `step.2`, and the reason.
+    /// Applies all of the pipe's transforms to `item`. Returns false if the item is filtered out.
+    /// An error holds the name of the failed transform's setting, such as `step.2`, and the reason.
     pub fn carry(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, (String, String)> {
         for (place, step) in self.steps.iter().enumerate() {
             if !step
@@ -351,8 +352,8 @@ impl Pipe {
         Ok(true)
     }
 
-    /// The class of an item: from a transform, else from the pipe's `class` setting, else from its
-    /// log level.
+    /// Returns the event class of `item`. A class set by a transform comes first, then the pipe's
+    /// `class` setting, then the class of the item's log level.
     pub fn class_of<'a>(&self, classes: &'a Classes, item: &Item) -> &'a Class {
         match &item.class {
             Some(name) => classes.get(name),
@@ -360,7 +361,8 @@ impl Pipe {
         }
     }
 
-    /// The class that an item with this level will get, or `None` if a transform may change it.
+    /// Predicts the event class of an event with the log level `level`, without running the
+    /// transforms. Returns `None` if a transform may change the class.
     pub fn class_before_steps<'a>(&self, classes: &'a Classes, level: &str) -> Option<&'a Class> {
         let is_sure = self.steps.iter().all(|step| step.class().is_none());
         is_sure.then(|| self.class_of_level(classes, level))
@@ -373,7 +375,8 @@ impl Pipe {
         }
     }
 
-    /// The output topic of an item, and whether that topic is dedicated to the item's class.
+    /// Returns the output topic for `item`, and whether that topic holds only events of the item's
+    /// event class.
     pub fn topic_of(&self, class: &Class, item: &Item) -> (String, bool) {
         let topic = match &self.way {
             PipeDirection::In { to, .. } if item.topic.is_empty() => to,

@@ -10,7 +10,8 @@ use keld_filter::{Condition, Content, RecordView};
 /// A record in a pipe, with its log level and event class.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Item {
-    /// The input topic, or the output topic once a source or a `route` transform has set it.
+    /// The record's topic. It is the topic that the record was consumed from, until a source or a
+    /// `route` transform sets the topic to write to.
     pub topic: String,
     /// The input partition, if the record was consumed from a topic.
     pub partition: i32,
@@ -24,7 +25,7 @@ pub struct Item {
     pub value: Payload,
     /// The record headers.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
-    /// The client's log level in lower case, or empty if it gave none.
+    /// The log level that the client gave the event, in lower case, or empty if it gave none.
     pub level: String,
     /// The event class, if a `class` transform has set one.
     pub class: Option<String>,
@@ -38,12 +39,12 @@ pub enum Payload {
     Nothing,
     /// A record value that has not been parsed as JSON.
     Bytes(Bytes),
-    /// Parsed or generated JSON.
+    /// A record value held as JSON, either parsed from bytes or built by the pipe.
     Json(Value),
 }
 
-/// Bytes as text. Bytes that are not UTF-8 become `base64:` and their encoding, so that different
-/// keys and values stay different.
+/// Converts bytes to text without loss. Bytes that are not valid UTF-8 become `base64:` followed by
+/// their Base64 encoding, so that different keys and values stay different.
 pub fn lossless_text(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),

@@ -27,12 +27,14 @@ pub const EPOCH_US: i64 = 946_684_800_000_000;
 /// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 
-/// The Debezium header that carries a row's new key. A key change becomes a delete event, which has
-/// this header, and an insert event, which has the old key.
+/// The name of the Debezium header that carries a row's new key. A change of a row's key is emitted
+/// as a delete event and an insert event. The delete event has this header, and the insert event
+/// has one with the old key.
 pub(crate) const NEW_KEY: &str = "__debezium.newkey";
 pub(crate) const OLD_KEY: &str = "__debezium.oldkey";
 
-/// The header on both events of a key change if the new row has an unchanged TOAST value.
+/// The name of a header that marks a change of a row's key in which PostgreSQL omitted an unchanged
+/// TOAST value. Both the delete event and the insert event of the key change carry it.
 pub(crate) const HAS_UNCHANGED: &str = "__keld.unchanged";
 
 /// The maximum length of a topic name.
@@ -75,7 +77,8 @@ pub struct Table {
     pub columns: Vec<Column>,
 }
 
-/// A column value in text format. `Err` is an unchanged TOAST value.
+/// A PostgreSQL column value in text format. `Ok(None)` is `NULL`, and `Err` is an unchanged TOAST
+/// value, which PostgreSQL does not send.
 type Cell = Result<Option<String>, ()>;
 
 /// A decoded `pgoutput` message.
@@ -85,10 +88,10 @@ pub enum DecodedMessage {
     Begin(u64),
     /// The end of a transaction, with the LSN after its commit record.
     End(u64),
-    /// The records for one insert, update, delete or truncate.
+    /// The Kafka records for one insert, update, delete or truncate in PostgreSQL.
     Change(Vec<Item>),
-    /// The description of a table. The caller must replace any domains in
-    /// [`PgOutputDecoder::custom_types`] by their base types.
+    /// A `pgoutput` message that describes a table. The caller must replace any PostgreSQL domain
+    /// types in [`PgOutputDecoder::custom_types`] by their base types.
     Relation {
         /// The table's OID.
         oid: u32,
@@ -97,7 +100,7 @@ pub enum DecodedMessage {
         /// with [`PgOutputDecoder::set_keys`].
         has_key: bool,
     },
-    /// A message that needs no action.
+    /// A `pgoutput` message that needs no action from the caller.
     Nothing,
 }
 
@@ -175,21 +178,21 @@ impl PgOutputDecoder {
         }
     }
 
-    /// Sets the columns that form the record key of a relation.
+    /// Sets which columns of the PostgreSQL table with OID `relation` form the Kafka record key.
     pub fn set_keys(&mut self, relation: u32, keys: &[String]) {
         for column in self.tables.get_mut(&relation).into_iter().flat_map(|it| &mut it.columns) {
             column.is_key = keys.contains(&column.name);
         }
     }
 
-    /// The column types of a relation that may be domains, for the caller to replace by their base
-    /// types.
+    /// Returns the column types of table `relation` that are not built into PostgreSQL. They may be
+    /// domains, which the caller replaces by their base types.
     pub fn custom_types(&mut self, relation: u32) -> Vec<&mut Type> {
         let columns = self.tables.get_mut(&relation).into_iter().flat_map(|it| &mut it.columns);
         columns.map(|column| &mut column.of).filter(|of| !of.is_built_in()).collect()
     }
 
-    /// Decodes the message at the LSN `place`. Returns `None` if it is malformed.
+    /// Decodes the `pgoutput` message at the LSN `place`. Returns `None` if it is malformed.
     pub fn take(&mut self, message: &[u8], place: u64, now_ms: i64) -> Option<DecodedMessage> {
         self.place = place;
         let mut reader = Reader(message);
@@ -322,7 +325,8 @@ impl Change<'_> {
         })
     }
 
-    /// The delete event, followed by a tombstone for log compaction.
+    /// Builds the two records for a deleted row: the Debezium delete event, and a tombstone for log
+    /// compaction.
     fn deletion(&self, old: &Vec<Cell>) -> [Item; 2] {
         let change = self.item("d", Some(old), None);
         let end = Item { value: Payload::Nothing, ..change.clone() };

@@ -23,12 +23,12 @@ pub const TOPIC: &str = "__keld_pipes";
 /// The key and value of a record in [`TOPIC`]. A value of `None` is a tombstone.
 pub type Record = (Vec<u8>, Option<Vec<u8>>);
 
-/// The pipes, classes and statuses of a cluster, replayed from [`TOPIC`].
+/// The pipe configurations, event classes and pipe statuses of a cluster, replayed from [`TOPIC`].
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct State {
     /// Pipes by name.
     pub pipes: BTreeMap<String, PipeDefinition>,
-    /// The paused pipes that the Connect API reports as `STOPPED`.
+    /// The names of the paused pipes that the Connect REST API reports as `STOPPED`.
     pub stopped: BTreeSet<String>,
     /// The event classes.
     pub classes: Classes,
@@ -49,7 +49,8 @@ pub struct PipeDefinition {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
-    /// `running`, `waiting` (another node runs the pipe) or `failed`.
+    /// The pipe's state on this node: `running`, `waiting` (another node runs the pipe) or
+    /// `failed`.
     pub state: String,
     /// The error of a failed pipe, or the warning of a running one.
     pub reason: String,
@@ -60,7 +61,7 @@ pub struct Status {
     pub restarts: u32,
     /// The addresses on which the source listens.
     pub at: Vec<String>,
-    /// Event counts by class, or by topic for a sink.
+    /// The pipe's event counts, keyed by event class for a source and by topic for a sink.
     pub counts: BTreeMap<String, Counts>,
 }
 
@@ -80,7 +81,7 @@ pub struct Counts {
     pub errors: u64,
 }
 
-/// A requested change of pipes or classes.
+/// A requested change of a cluster's pipes or event classes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// Creates or replaces a pipe.
@@ -109,7 +110,8 @@ pub enum Change {
 pub enum Refused<F> {
     /// The change is invalid. The message suggests a correction.
     Invalid(String),
-    /// The request to the cluster failed, with the caller's error type.
+    /// The pipe change could not be sent to the cluster or stored there. `F` is the caller's error
+    /// type.
     Failed(F),
 }
 
@@ -120,7 +122,7 @@ impl<F> From<F> for Refused<F> {
 }
 
 impl Counts {
-    /// The counts with their outcome names.
+    /// Returns each event count with its name, such as `written` or `filtered`.
     pub fn named(self) -> [(&'static str, u64); 5] {
         [
             ("written", self.written),
@@ -142,7 +144,7 @@ impl Counts {
 }
 
 impl Status {
-    /// The record that publishes this status.
+    /// Builds the `__keld_pipes` record that stores this status of `pipe` on `node`.
     pub fn record(&self, pipe: &str, node: &str) -> Record {
         (status_key(pipe, node), encode(self))
     }
@@ -219,7 +221,8 @@ impl State {
         Ok(())
     }
 
-    /// Validates a change and returns the records that apply it. Empty if nothing would change.
+    /// Validates a change of the pipes or event classes, and returns the `__keld_pipes` records
+    /// that apply it. Returns no records if nothing would change.
     pub fn decide(
         &self,
         change: &Change,
@@ -303,7 +306,8 @@ mod tests {
         Change::Declare { name: name.to_owned(), settings: settings(text), is_replaced }
     }
 
-    /// Applies a change, and returns the number of records that it needed.
+    /// Applies `change` to `state`, and returns the number of `__keld_pipes` records that it
+    /// produced.
     fn change(state: &mut State, change: &Change) -> Result<usize, String> {
         let records = state.decide(change, KINDS)?;
         for (key, value) in &records {

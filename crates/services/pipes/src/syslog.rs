@@ -14,7 +14,8 @@ use crate::level::SEVERITIES;
 use crate::log_line::program;
 use crate::time;
 
-/// The maximum message size. A larger message is split, so that its parts fit into records.
+/// The maximum size of a syslog message in bytes. A larger message is split, so that its parts fit
+/// into Kafka records.
 pub const MESSAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// Syslog facility names, indexed by number.
@@ -26,10 +27,11 @@ const FACILITIES: [&str; 24] = [
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// A frame that announces more bytes than this is not a syslog message.
+/// The largest length in bytes that the prefix of a TCP syslog frame may announce. Input with a
+/// larger length is not syslog.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 
-/// The error for a frame that announces more than 64 MiB.
+/// The error for a TCP syslog frame whose length prefix announces more than 64 MiB.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a syslog frame announces {0} bytes, which exceeds the limit")]
 pub struct TooLong(pub String);
@@ -38,12 +40,14 @@ pub struct TooLong(pub String);
 #[derive(Debug, Default)]
 pub struct SyslogFramer {
     pending: BytesMut,
-    /// The bytes that remain of an octet-counted frame.
+    /// How many bytes of the current length-prefixed (octet-counted) syslog frame have not been
+    /// returned yet.
     remaining: usize,
 }
 
 impl SyslogFramer {
-    /// Appends bytes from the stream.
+    /// Appends bytes received on the TCP connection to the buffer that is split into syslog
+    /// messages.
     pub fn push(&mut self, bytes: &[u8]) {
         self.pending.extend_from_slice(bytes);
     }
@@ -91,7 +95,8 @@ impl SyslogFramer {
         }
     }
 
-    /// The next part of an octet-counted frame, once it has arrived.
+    /// Returns the next part of the current length-prefixed (octet-counted) syslog frame, or `None`
+    /// until that part has arrived.
     fn next_part(&mut self) -> Option<Bytes> {
         let length = self.remaining.min(MESSAGE_BYTES_MAX);
         (self.pending.len() >= length).then(|| {
@@ -100,7 +105,8 @@ impl SyslogFramer {
         })
     }
 
-    /// Flushes the unterminated last message at the end of the stream.
+    /// Returns the last syslog message if it has no terminator. Called when the TCP connection
+    /// ends.
     pub fn rest(&mut self) -> Option<Bytes> {
         let rest = self.pending.split().freeze();
         (!rest.is_empty()).then_some(rest)
@@ -131,7 +137,8 @@ impl Event {
     }
 }
 
-/// Parses `TIME HOST APP PROCID MSGID DATA MESSAGE`, where `-` is an empty field.
+/// Parses an RFC 5424 syslog message of the form `TIME HOST APP PROCID MSGID DATA MESSAGE`, where
+/// `-` is an empty field.
 fn of_rfc_5424(text: &str, now_ns: i64) -> Option<Event> {
     let mut rest = text;
     let mut word = || {
@@ -158,7 +165,8 @@ fn of_rfc_5424(text: &str, now_ns: i64) -> Option<Event> {
     Some(Event { ts_ns, service, msg: msg.to_owned(), attrs, ..Event::default() })
 }
 
-/// Parses `[id name="value" ...][id ...]` into one object per id, and returns the remaining text.
+/// Parses RFC 5424 structured data, `[id name="value" ...][id ...]`, into one JSON object per ID in
+/// `attrs`. Returns the remaining text.
 fn structured_data<'a>(text: &'a str, attrs: &mut Map<String, Value>) -> Option<&'a str> {
     let mut rest = text;
     if !rest.starts_with('[') {
@@ -191,7 +199,8 @@ fn structured_data<'a>(text: &'a str, attrs: &mut Map<String, Value>) -> Option<
     Some(rest)
 }
 
-/// Inserts a value. The values of a repeated name become an array.
+/// Inserts `value` into `fields` under `name`. If the name already exists, its values are collected
+/// in an array.
 fn insert_repeated(fields: &mut Map<String, Value>, name: &str, value: Value) {
     match fields.get_mut(name) {
         None => drop(fields.insert(name.to_owned(), value)),

@@ -33,7 +33,8 @@ pub(crate) fn civil_of_us(us: i64) -> Option<DateTime> {
     EPOCH.checked_add(SignedDuration::from_micros(us)).ok()
 }
 
-/// Parses a complete date and time of the years 0 to 9999 into microseconds.
+/// Parses text that consists of a date and time in the years 0 to 9999 into microseconds since the
+/// epoch.
 pub fn us_of_text(text: &str) -> Option<i64> {
     let (seconds, fraction, rest) = leading_parts(text)?;
     rest.is_empty().then_some(seconds * 1_000_000 + fraction / 1000)
@@ -58,7 +59,8 @@ pub fn leading(text: &str) -> Option<(i64, &str)> {
     Some((seconds.checked_mul(SECOND_NS)?.checked_add(fraction)?, rest))
 }
 
-/// Like [`leading`], but returns seconds and nanoseconds separately.
+/// Parses a timestamp at the start of `text` like [`leading`], but returns its seconds and
+/// nanoseconds separately.
 fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
     let bytes = text.as_bytes();
     for (at, wanted) in b"0000-00-00T00:00:00".iter().enumerate() {
@@ -117,8 +119,8 @@ fn two_digits(text: &str) -> Option<(i64, &str)> {
     digits.bytes().all(|digit| digit.is_ascii_digit()).then_some((digits.parse().ok()?, rest))
 }
 
-/// Converts seconds, milliseconds, microseconds or nanoseconds since the epoch. The magnitude
-/// implies the unit, assuming a date after 1970 and before 2286.
+/// Converts a Unix timestamp in seconds, milliseconds, microseconds or nanoseconds to nanoseconds.
+/// The unit is inferred from the magnitude, assuming a date after 1970 and before 2286.
 pub fn of_whole(number: i64) -> i64 {
     let unit = match number.unsigned_abs() {
         ..10_000_000_000 => SECOND_NS,
@@ -129,7 +131,8 @@ pub fn of_whole(number: i64) -> i64 {
     number.saturating_mul(unit)
 }
 
-/// Like [`of_whole`], for fractional timestamps such as Python's.
+/// Converts a fractional Unix timestamp, such as Python's, to nanoseconds. The unit is inferred as
+/// in [`of_whole`].
 pub fn of_real(number: f64) -> Option<i64> {
     let seconds = match number.abs() {
         size if size < 1e10 => number,

@@ -305,7 +305,7 @@ fn masked(text: &str, keep: usize) -> String {
     letters.map(|(at, letter)| if at + keep < length { MASK } else { letter }).collect()
 }
 
-/// Parses the `step.N` settings in numeric order.
+/// Parses a pipe's transforms from its settings `step.N`, in ascending order of N.
 pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Transform>, String> {
     let mut numbered = BTreeMap::new();
     for (key, text) in settings {

@@ -23,7 +23,8 @@ pub struct TargetTable {
     pub columns: Vec<TargetColumn>,
     /// The primary key columns.
     pub keys: Vec<String>,
-    /// Whether a `TRUNCATE` event deletes all rows. Otherwise it is an invalid item.
+    /// Whether a `TRUNCATE` change event deletes all rows of the target table. If false, such an
+    /// event is rejected as an invalid record.
     pub applies_truncate: bool,
     /// Whether the topic has one partition, so that changes of different keys arrive in order.
     pub is_ordered: bool,
@@ -34,13 +35,13 @@ pub struct TargetTable {
 pub struct TargetColumn {
     /// The column name.
     pub name: String,
-    /// The data type, or the base type of a domain.
+    /// The column's PostgreSQL data type. For a domain, this is its base type.
     pub of: Type,
-    /// Which statements may set the column.
+    /// Whether `INSERT` and `UPDATE` statements may set the column.
     pub writable: Writable,
 }
 
-/// Which statements may set a column.
+/// Whether `INSERT` and `UPDATE` statements may set a PostgreSQL column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writable {
     /// An ordinary column, which both `INSERT` and `UPDATE` may set.
@@ -54,7 +55,8 @@ pub enum Writable {
 /// The reason why a batch cannot be converted to SQL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum UpsertError {
-    /// The item at this index in the batch is permanently invalid.
+    /// A record can never be written to the table. Holds the record's index in the batch and the
+    /// reason.
     Item(usize, String),
     /// The target table must be altered before the batch can be written. The string says why.
     Table(String),
@@ -65,7 +67,8 @@ pub enum UpsertError {
 struct NetChange {
     is_deleted: bool,
     row: Option<Fields>,
-    /// Whether an unchanged TOAST value was left out of the row.
+    /// Whether the row lacks a column, because the source database did not send its unchanged TOAST
+    /// value.
     is_partial: bool,
 }
 
@@ -140,7 +143,8 @@ impl TargetTable {
         self.column(name).map_or(Writable::Never, |column| column.writable)
     }
 
-    /// The primary key columns, from the row or the record key. For a delete, the record key wins.
+    /// Returns the primary key values for a change, taken from `row` or from the Kafka record
+    /// `key`. For a delete, the record key takes precedence.
     fn key(&self, key: Option<&[u8]>, row: &Fields, is_delete: bool) -> Result<Fields, String> {
         let key = key.and_then(envelope::key);
         let column = |name: &String| {
@@ -158,17 +162,19 @@ impl TargetTable {
         self.keys.iter().map(column).collect()
     }
 
-    /// Converts a value from Debezium's encoding, which has numbers for dates and strings for JSON
-    /// and bytes.
+    /// Converts the value of column `name` from Debezium's encoding to JSON that PostgreSQL
+    /// accepts. Debezium encodes dates as numbers, and JSON and bytes as strings.
     fn cell(&self, name: &str, value: Value) -> Value {
         self.column(name).and_then(|column| column.of.cell(&value)).unwrap_or(value)
     }
 
-    /// The statement that gives a row its new key, if the item is part of a key change.
+    /// Returns the SQL that updates a row's primary key, if `item` is one of the two events (a
+    /// delete and an insert) that represent a key change.
     ///
-    /// Deleting and inserting the row would lose its unchanged TOAST values. The two events can be in
-    /// different partitions, so whichever arrives first moves the row. The later one may then find
-    /// another row under a reused key, so across partitions only rows with such values are moved.
+    /// Deleting and inserting the row would lose its unchanged TOAST values. The two events can be
+    /// in different partitions, so whichever arrives first updates the key. The later event may
+    /// then find another row that has reused the key. If the topic has several partitions, the key
+    /// is therefore updated only for rows with unchanged TOAST values.
     fn key_change(&self, item: &Item, key: &Fields) -> Option<String> {
         if !self.is_ordered && item.header(HAS_UNCHANGED.as_bytes()).is_none() {
             return None;
@@ -275,7 +281,7 @@ fn list(names: &[String]) -> String {
     names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
 }
 
-/// The `SET` list that copies these columns from the row `source`.
+/// Returns the SQL `SET` list that copies the columns `names` from the row with the alias `source`.
 fn assignments<'a>(names: impl Iterator<Item = &'a String>, source: &str) -> String {
     names.map(|name| format!("{0} = {source}.{0}", identifier(name))).collect::<Vec<_>>().join(", ")
 }

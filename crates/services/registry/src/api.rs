@@ -42,12 +42,14 @@ pub struct ApiRequest {
     pub body: Vec<u8>,
 }
 
-/// The result of handling a request: the records to write and the response to send.
+/// The result of handling a Schema Registry request: the records to write to `_schemas` and the
+/// response to send.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestOutcome {
-    /// Records to append atomically, and only if the log has not changed since the state was read.
+    /// The records to append to `_schemas` atomically. They may be appended only if the topic has
+    /// not changed since the request was evaluated.
     pub records: Vec<Record>,
-    /// The response to send once the records are written.
+    /// The response to send to the client once the request's `_schemas` records are written.
     pub answer: ResponseBody,
 }
 
@@ -84,7 +86,8 @@ impl RequestOutcome {
     }
 }
 
-/// Routes a request and evaluates it against `state`, without changing anything.
+/// Routes a Schema Registry request and evaluates it against `state`. It changes nothing itself,
+/// but returns the records to write and the response.
 pub fn handle(
     state: &State,
     call: &ApiRequest,
@@ -168,7 +171,7 @@ pub fn handle(
     }
 }
 
-/// A request together with the state that it is evaluated against.
+/// A Schema Registry request together with the registry state that it is evaluated against.
 struct RequestContext<'a> {
     state: &'a State,
     call: &'a ApiRequest,
@@ -223,7 +226,8 @@ impl RequestContext<'_> {
         Ok(all.into_iter().skip(offset).take(limit.min(most)).collect())
     }
 
-    /// Parses the body. `kind` is the error for an object whose fields are invalid.
+    /// Parses the JSON request body. `kind` is the error to return if the body is an object with
+    /// invalid fields.
     fn body<T: DeserializeOwned>(&self, kind: RegistryErrorKind) -> Result<T, RegistryError> {
         let body = &self.call.body;
         if !body.trim_ascii_start().starts_with(b"{") {
@@ -256,7 +260,7 @@ pub(crate) fn has_id(state: &State, subject: &str, id: i32) -> bool {
     versions.into_iter().flatten().any(|(_, version)| version.id == id)
 }
 
-/// Parses a registered schema of the default context.
+/// Parses a registered schema that belongs to the default schema context.
 pub(crate) fn stored_schema(state: &State, content: &Content) -> Result<Schema, RegistryError> {
     let request = RequestContext { state, call: &ApiRequest::default(), context: None };
     request.parse_stored(content, request.context())

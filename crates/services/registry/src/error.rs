@@ -11,7 +11,7 @@ pub enum RegistryErrorKind {
     BadRequest,
     /// The request is a cross-origin browser request.
     ForeignPage,
-    /// There is no such path.
+    /// The Schema Registry API has no endpoint at the request's path.
     NoSuchPath,
     /// The subject does not exist.
     NoSubject,
@@ -29,7 +29,7 @@ pub enum RegistryErrorKind {
     VersionNotDeleted,
     /// The subject has no subject-level config.
     NoConfig,
-    /// The subject has no subject-level mode.
+    /// The subject has no registry mode of its own, such as `READONLY`.
     NoMode,
     /// The schema is incompatible with earlier versions.
     Incompatible,
@@ -37,23 +37,23 @@ pub enum RegistryErrorKind {
     InvalidSchema,
     /// The version is neither a positive integer nor `latest`.
     InvalidVersion,
-    /// No such compatibility level or policy.
+    /// The request names an unknown compatibility level or compatibility policy.
     InvalidCompatibility,
     /// The request names an unknown registry mode.
     InvalidMode,
-    /// The current mode does not allow the operation.
+    /// The registry mode, such as `READONLY` or `IMPORT`, does not allow the requested change.
     NotPermitted,
     /// The schema version cannot be deleted, because other schemas reference it.
     Referenced,
     /// The subject name is invalid.
     InvalidSubject,
-    /// The schema does not fit in a record.
+    /// The schema is too large to store in one record of the `_schemas` topic.
     TooLarge,
     /// The request body exceeds the size limit.
     BodyTooLarge,
-    /// The rule set is invalid.
+    /// The schema's data contract rule set is invalid.
     InvalidRules,
-    /// The context still has subjects.
+    /// The schema context cannot be deleted, because it still has subjects.
     ContextNotEmpty,
     /// The `_schemas` topic cannot be written or read.
     Store,
@@ -95,7 +95,8 @@ impl RegistryErrorKind {
         }
     }
 
-    /// Whether the request could succeed against a more recent state.
+    /// Whether this error could be caused by stale registry state, so that the request might
+    /// succeed once newer `_schemas` records are applied.
     pub(crate) fn depends_on_state(self) -> bool {
         !matches!(
             self,
@@ -143,7 +144,7 @@ impl RegistryError {
         )
     }
 
-    /// `id` is a schema ID or GUID.
+    /// Creates the error for a schema that does not exist. `id` is the requested schema ID or GUID.
     pub(crate) fn no_schema(id: &str) -> Self {
         Self::new(RegistryErrorKind::NoSchema, format!("Schema {id} not found"))
     }

@@ -10,21 +10,27 @@ use serde_json::{Map, Value, json};
 /// A parsed `_schemas` record key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {
-    /// A version of a subject.
+    /// The key of the `_schemas` record that stores one schema version, with the subject name and
+    /// version number.
     Schema(String, i32),
-    /// The config of a subject, of a context (`:.dev:`) or of the whole registry (empty).
+    /// The key of the `_schemas` record that stores the config of a subject, of a schema context
+    /// (`:.dev:`) or of the whole registry (empty name).
     Config(String),
-    /// The mode of a subject, a context or the whole registry.
+    /// The key of the `_schemas` record that stores the registry mode, such as `READONLY`, of a
+    /// subject, a schema context or the whole registry.
     Mode(String),
-    /// A soft delete of a subject's versions, up to a given version.
+    /// The key of a `_schemas` record that soft-deletes the named subject's versions, up to the
+    /// version in the record's value.
     DeleteSubject(String),
-    /// A permanent delete of all versions of a subject.
+    /// The key of a `_schemas` record that permanently deletes all versions of the named subject.
     ClearSubject(String),
     /// The key of a record that declares that the named schema context exists.
     Context(String),
-    /// The highest ID assigned in a context, kept after that schema is deleted.
+    /// The key of the `_schemas` record that stores the highest schema ID assigned in a schema
+    /// context, so that it is remembered after that schema is deleted.
     LastId(String),
-    /// A no-op that some registries write to find the end of the log.
+    /// The key of a `_schemas` record without effect, which some registries write to find the end
+    /// of the topic.
     Noop,
 }
 
@@ -40,10 +46,11 @@ pub enum UnreadableRecord {
     /// The key or the value is not JSON.
     #[error("the {0} is not a JSON object")]
     NotJson(&'static str),
-    /// The `keytype` is unknown, perhaps from a later release or another registry.
+    /// The `keytype` field in the `_schemas` record's key is unknown. A later release or another
+    /// registry may have written the record.
     #[error("unknown key type {0}")]
     UnknownType(String),
-    /// A required field is missing or has the wrong type.
+    /// The named field of the `_schemas` record is required, but is missing or has the wrong type.
     #[error("{0} is missing or has the wrong type")]
     Member(&'static str),
 }

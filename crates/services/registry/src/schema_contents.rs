@@ -58,7 +58,8 @@ impl Content {
         Guid(Md5::digest(&bytes).into())
     }
 
-    /// Adds the non-empty fields to a `_schemas` record, which omits the default `schemaType`.
+    /// Adds the schema's non-empty fields to the JSON value of a `_schemas` record. `schemaType` is
+    /// omitted if it has the default value.
     pub(crate) fn write(&self, fields: &mut Map<String, Value>) {
         fields.insert("schema".to_owned(), json!(self.text));
         if self.format != Format::Avro {

@@ -27,19 +27,20 @@ use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 
-/// The topic that all registries of a cluster share.
+/// The topic that stores the Schema Registry's state. All registry instances of a cluster share it.
 const TOPIC: &str = "_schemas";
 
-/// The topic's replication factor, if the cluster has enough brokers.
+/// The replication factor of the `_schemas` topic, if the cluster has enough brokers.
 const REPLICAS: usize = 3;
 
-/// The long-poll time of a log read.
+/// How long a fetch from the `_schemas` topic waits for new records.
 const READ_WAIT: Duration = Duration::from_secs(5);
 
 /// The timeout of a request, including retries. Clients give up after a minute.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The backoff after a failure, or while the leader has uncommitted records.
+/// The backoff before the registry retries after a failure, or while the leader of `_schemas` has
+/// uncommitted records.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A Schema Registry instance, backed by the cluster's `_schemas` topic.
@@ -54,13 +55,14 @@ pub struct Registry {
     position: watch::Sender<Option<Offset>>,
     /// Wakes the task that reads the `_schemas` topic, which sleeps while the topic does not exist.
     wanted: Notify,
-    /// Serializes writes, because each depends on the result of the previous one.
+    /// A lock that lets only one request at a time write to `_schemas`, because each write depends
+    /// on the result of the previous one.
     write_lock: Mutex<()>,
     about: ServerInfo,
     unreadable: AtomicU64,
     conflicts: AtomicU64,
     parsed: SchemaCache,
-    /// Whether the topic's cleanup policy has been verified as `compact`.
+    /// Whether the cleanup policy of the `_schemas` topic has been verified to be `compact`.
     is_compacted: AtomicBool,
 }
 
@@ -156,8 +158,8 @@ impl Registry {
         compare(&applied.state, subject, from, to)
     }
 
-    /// Returns a validator for record keys or values. It takes the data and the schema ID header,
-    /// if any.
+    /// Returns a closure that validates a record's key or value against its registered schema. The
+    /// closure takes the key or value bytes, and the record's schema ID header if there is one.
     pub fn judge<'a>(
         &'a self,
         expected: ValidationSettings<'a>,
@@ -189,13 +191,15 @@ impl Registry {
         }
     }
 
-    /// Evaluates a request. Also returns the log end offset at which the result is valid.
+    /// Evaluates a request against the current registry state, without writing. Also returns the
+    /// `_schemas` end offset at which the result is valid.
     fn decide(&self, call: &ApiRequest) -> (Result<RequestOutcome, RegistryError>, Offset) {
         let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
         (handle(&applied.state, call, &self.about), applied.next)
     }
 
-    /// Appends `records` at offset `at`. Returns `false` if the request must be evaluated again.
+    /// Appends `records` to `_schemas` at offset `at`. Returns `false` if the API request that
+    /// produced them must be evaluated again.
     async fn write(&self, at: Offset, records: &[Record]) -> Result<bool, RegistryError> {
         self.check_topic().await?;
         let error = match self.log.append(at, records).await {
@@ -241,7 +245,7 @@ impl Registry {
         Ok(self.is_written(at, records).await)
     }
 
-    /// Whether the log holds exactly these records at offset `at`.
+    /// Whether the `_schemas` topic contains exactly `records`, starting at offset `at`.
     async fn is_written(&self, at: Offset, records: &[Record]) -> bool {
         let Ok(read) = self.log.read(at, Duration::ZERO).await else { return false };
         let found = read.records.iter().map(|record| (record.offset, &record.key, &record.value));
@@ -255,8 +259,8 @@ impl Registry {
             })
     }
 
-    /// Waits until the state includes all currently committed records. Returns the state's next
-    /// offset.
+    /// Waits until the registry has applied all currently committed `_schemas` records. Returns the
+    /// offset of the next record to apply.
     pub async fn catch_up(&self) -> Offset {
         loop {
             match self.log.end().await {
@@ -274,7 +278,8 @@ impl Registry {
         }
     }
 
-    /// Waits until the state includes every record below `end`. Returns the state's next offset.
+    /// Waits until the registry has applied every `_schemas` record below offset `end`. Returns the
+    /// offset of the next record to apply.
     async fn reach(&self, end: Offset) -> Offset {
         let mut position = self.position.subscribe();
         let reached = position.wait_for(|next| next.is_some_and(|next| next >= end)).await;
@@ -286,7 +291,8 @@ impl Registry {
         clock.sleep_until(clock.monotonic() + RETRY_BACKOFF).await;
     }
 
-    /// Refuses to write unless the topic is compacted, because retention would delete schemas.
+    /// Fails unless the `_schemas` topic is compacted, because retention would delete schemas.
+    /// Called before writing.
     async fn check_topic(&self) -> Result<(), RegistryError> {
         if self.is_compacted.load(Ordering::Relaxed) {
             return Ok(());
@@ -355,7 +361,8 @@ impl Registry {
         }
     }
 
-    /// Applies the result of a read from `next`, and returns the offset for the next read.
+    /// Applies the records fetched from `_schemas` at offset `next` to the registry state, or
+    /// handles the fetch error. Returns the offset for the next fetch.
     async fn apply_read(&self, next: Offset, read: Result<LogRead, ClientError>) -> Offset {
         match read {
             Ok(read) => {
@@ -419,7 +426,8 @@ impl Registry {
         }
     }
 
-    /// Rebuilds the state from the log start, after the topic was recreated or truncated.
+    /// Rebuilds the registry state from the start of `_schemas`, after that topic was recreated or
+    /// truncated.
     async fn rebuild(&self, next: Offset) -> Offset {
         match self.log.start().await {
             Ok(start) if start != next => {

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The known fields of a `SCHEMA` record's value.
+/// The JSON fields that Keld understands in the value of a `SCHEMA` record of the `_schemas` topic.
 const VERSION_FIELDS: [&str; 12] = [
     "subject",
     "version",
@@ -32,14 +32,15 @@ const VERSION_FIELDS: [&str; 12] = [
 /// All subjects, versions, schema IDs, configs and modes, as of some offset of `_schemas`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
-    /// Versions by qualified subject name. No entry is empty.
+    /// The schema versions of each subject, by qualified subject name and version number. Every
+    /// subject in the map has at least one version.
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     contexts: BTreeMap<String, Context>,
     /// Configs by subject or context. The empty key is the global config.
     configs: BTreeMap<String, Map<String, Value>>,
     modes: BTreeMap<String, String>,
-    /// For each record key, the other serializations of it that other registries wrote to
-    /// `_schemas`. A deletion needs a tombstone for each.
+    /// For each `_schemas` record key, the alternative byte encodings of that key that other
+    /// registries wrote. Deleting the record needs a tombstone for each encoding.
     other_keys: BTreeMap<Key, BTreeSet<Vec<u8>>>,
 }
 
@@ -55,18 +56,21 @@ pub struct Version {
     /// The offset of the `_schemas` record that stores this version.
     offset: i64,
     timestamp_ms: Option<i64>,
-    /// Unknown fields of the record, preserved when it is rewritten.
+    /// The fields of the version's `_schemas` record that Keld does not know. They are preserved
+    /// when the record is written again.
     others: Map<String, Value>,
 }
 
-/// The schema IDs of one context.
+/// The schema IDs that are assigned in one schema context, which is a namespace of subjects and
+/// IDs.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Context {
     ids: BTreeMap<i32, Holders>,
     by_guid: BTreeMap<Guid, BTreeSet<i32>>,
     /// The highest schema ID ever assigned in this schema context.
     last_id: i32,
-    /// Whether a `CONTEXT` record exists, which keeps the context listed without subjects.
+    /// Whether `_schemas` has a `CONTEXT` record for this schema context. With one, the context is
+    /// listed even if it has no subjects.
     is_declared: bool,
 }
 
@@ -79,8 +83,8 @@ type Holders = BTreeMap<i64, (String, i32, Arc<Content>)>;
 pub enum Applied {
     /// The record was applied, or was a no-op.
     Taken,
-    /// The record's ID already belongs to another schema. The version is kept, and the ID is
-    /// unchanged.
+    /// The `_schemas` record uses a schema ID that already belongs to a different schema. The
+    /// record's subject version is stored, but the ID still refers to the earlier schema.
     Conflict(String),
 }
 
@@ -95,7 +99,8 @@ impl State {
         self.apply_timed(offset, None, key, value)
     }
 
-    /// Applies a record with its timestamp, which a version reports as `ts`.
+    /// Applies a `_schemas` record together with its timestamp, which API responses report in a
+    /// schema version's `ts` field.
     pub fn apply_timed(
         &mut self,
         offset: i64,
@@ -223,7 +228,7 @@ impl State {
         })
     }
 
-    /// Returns the content with this GUID if it is already in memory.
+    /// Returns the schema content with this GUID if it is already in memory.
     fn known(&self, guid: Guid) -> Option<Arc<Content>> {
         self.contexts.values().find_map(|context| {
             let id = context.by_guid.get(&guid)?.first()?;
@@ -259,7 +264,7 @@ impl State {
         }
     }
 
-    /// The names of all contexts, the default one first.
+    /// The names of all schema contexts, the default one first.
     pub(crate) fn contexts(&self) -> impl Iterator<Item = &str> {
         let others = self.contexts.iter().filter(|(name, context)| {
             let is_used = context.is_declared || !context.ids.is_empty();
@@ -288,7 +293,7 @@ impl State {
         self.contexts.get(context)?.ids.get(&id)?.values().next().map(|(.., content)| content)
     }
 
-    /// The subjects and versions that use an ID, sorted.
+    /// Returns the subject names and version numbers that use schema ID `id` in `context`, sorted.
     pub(crate) fn holders(&self, context: &str, id: i32) -> Vec<(&str, i32)> {
         let holders = self.contexts.get(context).and_then(|context| context.ids.get(&id));
         let holders = holders.into_iter().flat_map(BTreeMap::values);
@@ -303,7 +308,7 @@ impl State {
         self.contexts.get(context)?.by_guid.get(&guid)?.first().copied()
     }
 
-    /// The highest ID ever assigned in `context`.
+    /// The highest schema ID ever assigned in the schema context `context`.
     pub(crate) fn last_id(&self, context: &str) -> i32 {
         self.contexts.get(context).map_or(0, |context| context.last_id)
     }
@@ -318,23 +323,25 @@ impl State {
         self.configs.iter().map(|(of, config)| (of.as_str(), config))
     }
 
-    /// The subjects and contexts that have an explicitly set mode.
+    /// The names of the subjects and schema contexts that have their own registry mode, such as
+    /// `READONLY`.
     pub(crate) fn with_mode(&self) -> impl Iterator<Item = &str> {
         self.modes.keys().map(String::as_str)
     }
 
-    /// The mode set directly on a subject, a context or globally.
+    /// Returns the registry mode, such as `READONLY`, that is set directly on `of`: a subject, a
+    /// schema context or the whole registry. Inherited modes are ignored.
     pub(crate) fn mode(&self, of: &str) -> Option<&str> {
         self.modes.get(of).map(String::as_str)
     }
 
-    /// The scopes for config and mode lookup, by precedence: subject, its context, the global
-    /// context.
+    /// Returns the names under which the config and mode for `subject` are looked up, in order of
+    /// precedence: the subject, its schema context and the global context.
     pub(crate) fn scopes(subject: &Subject) -> [String; 3] {
         [subject.key(), scope_of(subject.context()), scope_of(GLOBAL_CONTEXT)]
     }
 
-    /// The versions that reference the given version.
+    /// Returns the schema versions that reference `version` of `subject`.
     pub(crate) fn referrers(&self, subject: &Subject, version: i32) -> Vec<(&str, i32, &Version)> {
         let key = subject.key();
         let all = self.subjects.iter().flat_map(|(name, versions)| {
@@ -370,18 +377,19 @@ impl State {
 }
 
 impl Version {
-    /// Creates a version that is not in the log yet.
+    /// Creates a schema version that has not been written to the `_schemas` topic yet.
     pub(crate) fn new(id: i32, content: Content) -> Self {
         let content = Arc::new(content);
         Self { id, is_deleted: false, content, offset: -1, timestamp_ms: None, others: Map::new() }
     }
 
-    /// The time at which the version's record was written, if it is known.
+    /// When the schema version's `_schemas` record was written, in milliseconds since the epoch, if
+    /// known.
     pub(crate) fn timestamp_ms(&self) -> Option<i64> {
         self.timestamp_ms
     }
 
-    /// Returns a soft-deleted copy.
+    /// Returns a copy of this schema version that is marked as soft-deleted.
     pub(crate) fn deleted(&self) -> Self {
         Self { is_deleted: true, ..self.clone() }
     }
@@ -410,13 +418,15 @@ impl Context {
     }
 }
 
-/// Resolves a referenced subject name, which defaults to `context` if it is unqualified.
+/// Resolves the subject name in a schema reference. A name without a schema context prefix belongs
+/// to `context`.
 pub(crate) fn in_context(name: &str, context: &str) -> Subject {
     let subject = Subject::of_record(name);
     if crate::subject::split(name).0.is_some() { subject } else { subject.within(context) }
 }
 
-/// The key under which a context's config and mode are stored.
+/// Returns the name under which the config and registry mode of the schema context `context` are
+/// stored.
 fn scope_of(context: &str) -> String {
     if context == DEFAULT_CONTEXT { String::new() } else { within(context, "") }
 }

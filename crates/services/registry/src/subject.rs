@@ -3,22 +3,22 @@
 use crate::error::RegistryError;
 use std::fmt;
 
-/// The context of unqualified subjects.
+/// The name of the schema context that holds the subjects without a context prefix.
 pub const DEFAULT_CONTEXT: &str = ".";
 
-/// The context whose config is the fallback for all others.
+/// The name of the special schema context whose config is the fallback for all other contexts.
 pub(crate) const GLOBAL_CONTEXT: &str = ".__GLOBAL";
 
 /// The maximum length of a subject name, which is part of record keys.
 const LENGTH_MAX: usize = 4096;
 
-/// A subject in its context.
+/// A Schema Registry subject name, together with the schema context (namespace) that it belongs to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Subject {
-    /// The context name, including its leading dot.
+    /// The name of the subject's schema context, including its leading dot.
     context: String,
     name: String,
-    /// Whether the client specified the context.
+    /// Whether the client named the subject's schema context explicitly.
     is_qualified: bool,
 }
 
@@ -54,7 +54,8 @@ impl Subject {
         Self { context, name: name.to_owned(), is_qualified: true }
     }
 
-    /// A whole context, as the scope of a config or mode.
+    /// Creates a `Subject` that stands for a whole schema context, for use as the scope of a config
+    /// or registry mode.
     pub(crate) fn of_context(context: &str) -> Self {
         Self { context: context.to_owned(), name: String::new(), is_qualified: true }
     }
@@ -63,8 +64,9 @@ impl Subject {
         self.name.is_empty()
     }
 
-    /// Whether the qualified subject name `other` is this subject or, if `self` stands for a whole
-    /// schema context, is in that context. The global context contains all subjects.
+    /// Whether this scope includes the subject with the qualified name `other`. A subject includes
+    /// only itself, a schema context includes its subjects, and the global context includes all
+    /// subjects.
     pub(crate) fn contains(&self, other: &str) -> bool {
         let other = Self::of_record(other);
         match self.is_context() {
@@ -78,7 +80,8 @@ impl Subject {
         &self.context
     }
 
-    /// Whether the context is explicit, so that lookups need not search other contexts.
+    /// Whether the subject's schema context was named explicitly, so that lookups need not search
+    /// other contexts.
     pub(crate) fn is_qualified(&self) -> bool {
         self.is_qualified
     }
@@ -88,12 +91,12 @@ impl Subject {
         Self { context: context.to_owned(), ..self.clone() }
     }
 
-    /// The name without the context.
+    /// Returns the subject name without its schema context prefix.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// The qualified name, as stored in records.
+    /// Returns the subject name qualified with its schema context, as stored in `_schemas` records.
     pub(crate) fn key(&self) -> String {
         within(&self.context, &self.name)
     }
@@ -105,7 +108,8 @@ impl fmt::Display for Subject {
     }
 }
 
-/// Qualifies `name` with `context`. An empty name denotes the context itself.
+/// Prefixes the subject name `name` with the schema context `context`. An empty name denotes the
+/// context itself.
 pub(crate) fn within(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
 }
@@ -120,7 +124,7 @@ pub(crate) fn split(text: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// Validates a context name from a path, and adds the leading dot if it is missing.
+/// Validates a schema context name from a request path, and adds the leading dot if it is missing.
 pub(crate) fn context(text: &str) -> Result<String, RegistryError> {
     let text = text.strip_prefix(':').and_then(|text| text.strip_suffix(':')).unwrap_or(text);
     let text = if text.starts_with('.') { text.to_owned() } else { format!(".{text}") };

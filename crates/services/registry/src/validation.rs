@@ -37,20 +37,21 @@ pub struct ValidationSettings<'a> {
 /// Why a key or value failed schema validation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ValidationError {
-    /// The schema is unknown or not registered under the subject. It may have just been registered.
+    /// The record's schema is unknown, or is not registered under the required subject. A retry may
+    /// succeed, because the schema may have just been registered.
     Unknown(String),
-    /// The data is invalid, and a retry cannot help.
+    /// The record's key or value is invalid, and a retry cannot help.
     Wrong(String),
 }
 
-/// The schema ID or GUID that the data carries.
+/// The schema ID or GUID that identifies the schema of a serialized record key or value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SchemaIdentifier {
     Id(i32),
     Guid(Guid),
 }
 
-/// A payload and its schema identifier.
+/// A serialized record key or value, split into its schema identifier and its payload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Framed<'a> {
     identifier: SchemaIdentifier,
@@ -65,8 +66,9 @@ pub(crate) struct Framed<'a> {
 pub(crate) struct CheckedSchema {
     /// The parsed schema. `None` if validating payloads does not need it.
     schema: Option<Arc<Schema>>,
-    /// Whether the subject check holds for all payloads with this schema ID. For Protobuf, the
-    /// subject can depend on which message the payload uses.
+    /// Whether every payload with this schema ID is known to pass the check that the schema is
+    /// registered under the required subject. For Protobuf, the required subject can depend on the
+    /// payload's message type.
     is_for_all: bool,
 }
 
@@ -77,8 +79,8 @@ pub(crate) struct SchemaCache(Mutex<BTreeMap<i32, CachedSchema>>);
 /// A parsed schema and the content that it was parsed from.
 type CachedSchema = (Arc<Content>, Arc<Schema>);
 
-/// Returns a closure that validates successive payloads. It calls `find` only when the schema
-/// changes.
+/// Returns a closure that validates record keys or values against their schemas. It calls `find` to
+/// look up a schema only when the schema differs from the previous payload's.
 pub(crate) fn validator<'a>(
     expected: ValidationSettings<'a>,
     find: impl Fn(Framed<'_>) -> Result<CheckedSchema, ValidationError> + 'a,
@@ -103,7 +105,8 @@ pub(crate) fn validator<'a>(
     }
 }
 
-/// Splits off the schema identifier, from the header if there is one.
+/// Splits a record key or value into its schema identifier and its payload. The identifier comes
+/// from the record `header` if there is one, or else from the start of `data`.
 fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, ValidationError> {
     match (header.map(split_identifier), split_identifier(data)) {
         (Some(Some((identifier, header_indexes))), _) => {

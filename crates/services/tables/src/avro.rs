@@ -18,14 +18,14 @@ const MAGIC: &[u8] = b"Obj\x01";
 /// readers never seek within Iceberg's manifest files.
 const SYNC_MARKER: &[u8; 16] = b"keld keld keld  ";
 
-/// The maximum decompressed size of a block.
+/// The maximum decompressed size in bytes of one block of an Avro container file.
 const BYTES_MAX: u64 = 256 << 20;
 
 fn unreadable() -> String {
     "an Avro metadata file is malformed".to_owned()
 }
 
-/// Encodes `records` as a container file, with `about` as extra file metadata.
+/// Encodes `records` as an Avro container file, with `about` as extra file metadata.
 pub(crate) fn file(
     schema: &str,
     about: &[(&str, &str)],
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Decodes all records of a container file, using the writer's schema.
+/// Decodes all records of an Avro container file, using the writer's schema in its header.
 pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
     let mut reader = Reader(bytes.strip_prefix(MAGIC).ok_or_else(unreadable)?);
     let (schema, is_compressed) = head(&mut reader).ok_or_else(unreadable)?;
@@ -107,7 +107,8 @@ pub(crate) fn records(bytes: &[u8]) -> Result<Vec<Value>, String> {
     Ok(found)
 }
 
-/// Parses the file header. Returns the schema, and whether blocks are deflate-compressed.
+/// Parses the header of an Avro container file. Returns the schema, and whether the file's data
+/// blocks are deflate-compressed.
 fn head<'a>(reader: &mut Reader<'a>) -> Option<(&'a str, bool)> {
     let (mut schema, mut is_compressed) = (None, false);
     loop {

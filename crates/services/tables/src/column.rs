@@ -15,7 +15,7 @@ pub enum ColumnType {
     Double,
     /// A timestamp in microseconds (Iceberg `timestamptz`).
     Time,
-    /// A string. Values of other JSON types are stored as JSON text.
+    /// A string column. JSON values that are not strings are stored in it as JSON text.
     Text,
 }
 
@@ -28,10 +28,10 @@ impl ColumnType {
         (Self::Text, "text", "string"),
     ];
 
-    /// The type names accepted in `sink.column.NAME`.
+    /// The column type names that the pipe setting `sink.column.NAME` accepts.
     pub const NAMES: [&'static str; 5] = ["boolean", "long", "double", "time", "text"];
 
-    /// Parses one of [`Self::NAMES`].
+    /// Parses a column type name, one of [`Self::NAMES`].
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, known, _)| *known == name).map(|(kind, ..)| *kind)
     }
@@ -53,7 +53,8 @@ pub struct Column {
     pub id: i32,
     /// The column name.
     pub name: String,
-    /// The data type, or `None` if another engine added the column with an unsupported type.
+    /// The column's data type, or `None` if another query engine added the column with a type that
+    /// Keld does not support.
     pub kind: Option<ColumnType>,
 }
 
@@ -113,8 +114,9 @@ impl Columns {
         self.all.iter().find(|column| column.id == id)
     }
 
-    /// The columns that `earlier` lacks, as Iceberg schema fields. Returns `None` if a concurrent
-    /// writer has used their ids or names.
+    /// Returns the columns that the column set `earlier` lacks, as Iceberg schema fields. Returns
+    /// `None` if the two sets conflict, because a concurrent writer has used the same column IDs or
+    /// names.
     pub(crate) fn since(&self, earlier: &Self) -> Option<Vec<Value>> {
         let mut new = Vec::new();
         for column in &self.all {

@@ -16,12 +16,13 @@ pub(crate) struct ColumnValues {
     kind: ColumnType,
     /// For each row, whether its value is non-null.
     pub(crate) present: Vec<bool>,
-    /// The encoded non-null values. Booleans still take one byte each.
+    /// The column's non-null values, encoded for Parquet. Booleans take one byte each here and are
+    /// bit-packed later.
     values: Vec<u8>,
     bounds: Option<(Bound, Bound)>,
 }
 
-/// A minimum or maximum value.
+/// The minimum or maximum of a column's values, for the statistics of a data file.
 #[derive(Clone, PartialEq, PartialOrd, Debug)]
 enum Bound {
     Long(i64),
@@ -107,7 +108,7 @@ impl ColumnValues {
         true
     }
 
-    /// The values in `PLAIN` encoding.
+    /// Returns the column's values in Parquet's `PLAIN` encoding.
     pub(crate) fn plain(&self) -> Vec<u8> {
         match self.kind {
             ColumnType::Boolean => bits(self.values.iter().map(|value| *value == 1)),
@@ -115,7 +116,8 @@ impl ColumnValues {
         }
     }
 
-    /// The lower and upper bound in Iceberg's binary form. String bounds may be truncated.
+    /// Returns the lower and upper bound of the column's values, in Iceberg's binary form. String
+    /// bounds may be truncated.
     pub(crate) fn bounds(&self) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         let Some((least, most)) = &self.bounds else { return (None, None) };
         (Some(least.bytes()), most.bytes_above())
@@ -131,8 +133,8 @@ impl Bound {
         }
     }
 
-    /// Encodes an upper bound. A truncated string has its last character incremented, so it stays
-    /// an upper bound.
+    /// Encodes this value as the upper bound in a column's statistics. If a string is truncated,
+    /// its last character is incremented so that it stays an upper bound.
     fn bytes_above(&self) -> Option<Vec<u8>> {
         let Self::Text(text) = self else { return Some(self.bytes()) };
         let mut letters: Vec<char> = text.chars().take(BOUND_CHARS_MAX + 1).collect();
@@ -166,7 +168,7 @@ pub(crate) fn microseconds(value: &Value) -> Option<i64> {
     Some(ns.div_euclid(1000))
 }
 
-/// Whether a double keeps the value of a JSON number.
+/// Whether a JSON number can be stored as a 64-bit float without changing its value.
 pub(crate) fn fits_double(number: &Number) -> bool {
     let Some(double) = number.as_f64() else { return false };
     let text = number.as_str();

@@ -13,21 +13,23 @@ pub struct OffsetRange {
     pub next: i64,
 }
 
-/// The minimum number of consecutive small files that are compacted.
+/// The minimum number of consecutive small Iceberg data files that a compaction merges.
 const FILES_MIN: usize = 8;
 
-/// Size tiers, as divisors of the maximum file size. Files are compacted with others of the same
-/// tier.
+/// The size tiers for compacting Iceberg data files, each given as a divisor of the maximum file
+/// size. A file is merged with others of the same tier.
 const SIZE_TIERS: [i64; 4] = [4096, 512, 64, 8];
 
 impl OffsetRange {
-    /// The path of the data file, relative to the table.
+    /// Returns the path, relative to the table, of the data file for this offset range. `token`
+    /// makes the name unique.
     pub fn path(self, token: &str) -> String {
         let Self { partition, first, next } = self;
         format!("data/{partition:05}-{first:020}-{next:020}-{token}.parquet")
     }
 
-    /// Parses a data file path. Returns `None` for files of other engines.
+    /// Parses the partition and offset range from a data file's path. Returns `None` for files that
+    /// other query engines wrote.
     pub fn of_path(path: &str) -> Option<Self> {
         let name = path.strip_prefix("data/")?.strip_suffix(".parquet")?;
         let mut parts = name.splitn(4, '-');

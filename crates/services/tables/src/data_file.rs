@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// A Parquet file of a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DataFile {
-    /// The path, relative to the table.
+    /// The path of the Parquet file, relative to the Iceberg table's location.
     pub path: String,
     /// The number of rows.
     pub rows: i64,
@@ -20,13 +20,13 @@ pub struct DataFile {
 pub struct ColumnStats {
     /// The Iceberg field id.
     pub id: i32,
-    /// The size of the column's pages in bytes.
+    /// The size in bytes of the column's Parquet pages.
     pub bytes: i64,
     /// The number of null values.
     pub nulls: i64,
-    /// A lower bound of the values, if known.
+    /// A lower bound of the column's values in this data file, if known.
     pub lower: Option<Vec<u8>>,
-    /// An upper bound of the values, if known.
+    /// An upper bound of the column's values in this data file, if known.
     pub upper: Option<Vec<u8>>,
 }
 
@@ -40,7 +40,7 @@ fn bytes(value: &Value) -> Option<Vec<u8>> {
 }
 
 impl DataFile {
-    /// The `data_file` record of a manifest entry.
+    /// Returns this file's description as the `data_file` record of an Iceberg manifest entry.
     pub(crate) fn to_json(&self, location: &str) -> Value {
         let map = |value: &dyn Fn(&ColumnStats) -> Option<Value>| -> Value {
             let pairs = self.columns.iter().filter_map(|column| {

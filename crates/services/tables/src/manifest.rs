@@ -61,7 +61,8 @@ pub(crate) struct ManifestEntry {
     pub(crate) status: EntryStatus,
 }
 
-/// Whether the manifest's snapshot kept, added or deleted a data file.
+/// The status of a data file in an Iceberg manifest: whether the snapshot that wrote the manifest
+/// kept, added or deleted the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum EntryStatus {
     Existing,
@@ -69,7 +70,7 @@ pub(crate) enum EntryStatus {
     Deleted,
 }
 
-/// A manifest of the current snapshot.
+/// An Iceberg manifest, which lists data files of the table's current snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Manifest {
     /// The manifest's entry in the manifest list.
@@ -85,12 +86,14 @@ impl Manifest {
         self.listed["manifest_path"].as_str().unwrap_or_default()
     }
 
-    /// Whether the manifest lists delete files, which only other engines write.
+    /// Whether this Iceberg manifest lists row-level delete files. Only other query engines write
+    /// those, Keld does not.
     pub(crate) fn has_deletes(&self) -> bool {
         self.listed["content"] != 0
     }
 
-    /// Loads the live entries from the manifest file's bytes.
+    /// Parses the bytes of an Iceberg manifest file, and keeps the entries of the data files that
+    /// are not deleted.
     pub(crate) fn read(&mut self, bytes: &[u8], location: &str) -> Result<(), String> {
         let inherited = |name: &str| self.listed[name].as_i64().unwrap_or_default();
         let (snapshot, sequence) = (inherited("added_snapshot_id"), inherited("sequence_number"));
@@ -111,7 +114,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// Builds a manifest and returns it with its encoded bytes.
+    /// Builds an Iceberg manifest, and returns it with its Avro-encoded bytes.
     pub(crate) fn write(
         path: &str,
         location: &str,

@@ -16,7 +16,8 @@ use crate::thrift::{ElementType, Writer, varint};
 
 const MAGIC: &[u8; 4] = b"PAR1";
 
-/// Zstandard's default compression level. Files are written once and read often.
+/// The Zstandard compression level for Parquet files, which is the library's default. The files are
+/// written once and read often.
 const LEVEL: i32 = 3;
 
 const PLAIN: i32 = 0;
@@ -27,7 +28,7 @@ const ZSTD: i32 = 6;
 pub(crate) struct ColumnChunk {
     pub(crate) id: i32,
     pages: Vec<u8>,
-    /// The uncompressed size of the pages, including their headers.
+    /// The uncompressed size in bytes of the column's Parquet pages, including their headers.
     uncompressed: i64,
     nulls: i64,
     lower: Option<Vec<u8>>,
@@ -53,7 +54,8 @@ impl ColumnChunk {
         Ok(chunk)
     }
 
-    /// Appends a data page: the definition levels as one bit-packed run, then the values.
+    /// Appends a Parquet data page to the column chunk. It holds the definition levels (`present`)
+    /// as one bit-packed run, followed by `values`.
     fn add_page(&mut self, present: &[bool], values: &[u8]) -> Result<(), String> {
         let mut run = Writer::default();
         run.varint((present.len().div_ceil(8) as u64) << 1 | 1);
@@ -82,7 +84,8 @@ impl ColumnChunk {
         Ok(())
     }
 
-    /// Appends pages copied from another file. Returns `None` if they are malformed or truncated.
+    /// Appends pages copied from another Parquet file to the column chunk. Returns `None` if they
+    /// are malformed or truncated.
     fn add_pages(&mut self, mut pages: &[u8]) -> Option<()> {
         self.pages.extend_from_slice(pages);
         while !pages.is_empty() {
@@ -307,7 +310,8 @@ pub fn merge_data_files(
     Some(file(path, columns, &chunks, parts.iter().map(|(file, _)| file.rows).sum()))
 }
 
-/// Combines two bounds into their minimum if `is_least`, otherwise their maximum.
+/// Combines two bounds from column statistics. Returns the smaller if `is_least` is true, and the
+/// larger if it is false.
 fn combine_bounds(
     kind: ColumnType,
     one: Option<Vec<u8>>,

@@ -43,7 +43,8 @@ pub struct Row {
 
 const PARTITION: &str = "_topic_partition";
 
-/// The partition column of tables that earlier releases created. Iceberg reserves this name.
+/// The name that earlier Keld releases gave the table column for the Kafka partition number.
+/// Iceberg reserves this name.
 const LEGACY_PARTITION: &str = "_partition";
 
 /// The names of Iceberg's metadata columns. Spark refuses `SELECT *` on a table that uses one.
@@ -65,7 +66,8 @@ const TIME: &str = "_time";
 const KEY: &str = "_key";
 const OTHER: &str = "_other";
 
-/// The columns that every table has, besides the partition.
+/// The names and types of the columns that every Iceberg table gets, whatever fields its records
+/// have. The column for the Kafka partition number is not in this list.
 const METADATA_COLUMNS: [(&str, ColumnType); 4] = [
     (OFFSET, ColumnType::Long),
     (TIME, ColumnType::Time),
@@ -73,7 +75,7 @@ const METADATA_COLUMNS: [(&str, ColumnType); 4] = [
     (OTHER, ColumnType::Text),
 ];
 
-/// The column for values that are not JSON objects.
+/// The name of the column that stores record values that are not JSON objects.
 const VALUE: &str = "value";
 
 fn fields(value: Option<&Bytes>) -> Map<String, Value> {
@@ -110,12 +112,13 @@ fn common_type(one: ColumnType, other: ColumnType) -> ColumnType {
     }
 }
 
-/// The name of the table's partition column.
+/// Returns the name of the table column that stores the Kafka partition number.
 fn partition_column(columns: &Columns) -> &'static str {
     if columns.find(LEGACY_PARTITION).is_some() { LEGACY_PARTITION } else { PARTITION }
 }
 
-/// Appends a field's value to its column. Returns false if the column does not keep it exactly.
+/// Appends the value of a record field to its column. Returns false if the column's type cannot
+/// store the value exactly.
 fn put_field(cells: &mut ColumnValues, value: &Value, unit: Option<TimeUnit>) -> bool {
     match (cells.kind(), value, unit) {
         (ColumnType::Time, Value::Number(number), Some(unit)) => {
@@ -129,7 +132,8 @@ fn put_field(cells: &mut ColumnValues, value: &Value, unit: Option<TimeUnit>) ->
     }
 }
 
-/// Adds a column for each field that has none. A type returned by `declared_type` overrides inference.
+/// Adds a table column for each record field that has none yet. The column's type is inferred from
+/// the values, unless `declared_type` returns one.
 fn add_columns(
     columns: &mut Columns,
     rows: &[Row],

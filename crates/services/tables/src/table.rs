@@ -24,13 +24,15 @@ use crate::data_file::DataFile;
 use crate::error::TableError;
 use crate::manifest::{self, EntryStatus, Manifest, ManifestEntry};
 
-/// New files are appended to the last manifest while it has fewer entries than this.
+/// The limit on the entries of an Iceberg manifest that Keld extends. New data files are added to
+/// the table's last manifest while it has fewer entries than this.
 const FILES_MAX: usize = 500;
 
-/// How many of the newest manifests are loaded. Files in older ones are too large to compact.
+/// How many of an Iceberg table's newest manifests are loaded. The data files in older manifests
+/// are too large to compact.
 const LOADED_MANIFESTS_MAX: usize = 10;
 
-/// The snapshot summary key that lists the files replaced by the snapshot.
+/// The key in an Iceberg snapshot's summary whose value lists the files that the snapshot replaced.
 const REPLACED: &str = "keld.replaced";
 
 /// The file name prefix of manifests that Keld writes.
@@ -46,31 +48,33 @@ pub struct Table {
     manifests: Vec<Manifest>,
 }
 
-/// The content of one commit: an append or a compaction.
+/// The changes that one Iceberg commit makes to a table: an append or a compaction.
 #[derive(Clone, Debug)]
 pub struct TableChange<'a> {
     /// The new data files.
     pub added: &'a [DataFile],
-    /// Paths of the data files that the new ones replace.
+    /// The paths of the data files that this commit removes, because it has merged them into new
+    /// files.
     pub merged: &'a BTreeSet<String>,
-    /// All columns, including new ones.
+    /// All columns of the table after this commit, including new ones.
     pub columns: &'a Columns,
     /// Table properties to set.
     pub properties: BTreeMap<String, String>,
 }
 
-/// The time, randomness and retention for one commit.
+/// The current time, random bits and snapshot retention with which an Iceberg commit is prepared.
 #[derive(Clone, Copy, Debug)]
 pub struct CommitContext {
     /// The current time in milliseconds since the epoch.
     pub now_ms: i64,
     /// Random bits for the snapshot id and, in the first commit, the table UUID.
     pub random: u128,
-    /// How long a snapshot is retained after it has been replaced.
+    /// How long an Iceberg snapshot is retained after a newer one has replaced it, in milliseconds.
     pub history_ms: i64,
 }
 
-/// A prepared commit. The caller writes `files`, then creates `metadata` exclusively.
+/// A prepared Iceberg commit. To apply it, the caller writes `files` and then creates the file
+/// `metadata`, which must fail if that file already exists.
 #[derive(Debug)]
 pub struct Commit {
     /// Paths and contents of the new manifest and manifest list.
@@ -86,18 +90,18 @@ pub struct Commit {
 /// The reason why a commit cannot be prepared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommitError {
-    /// A concurrent commit changed the columns or files that the change depends on.
+    /// A concurrent Iceberg commit changed the columns or data files that this commit depends on.
     Conflict,
     /// The metadata cannot be encoded, for the given reason.
     Failed(String),
 }
 
-/// The manifests of the next snapshot.
+/// The Iceberg manifests of the snapshot that a commit creates.
 struct Manifests {
     all: Vec<Manifest>,
-    /// Path and content of the new manifest.
+    /// The path and bytes of the Iceberg manifest file that the commit adds, if any.
     new: Option<(String, Vec<u8>)>,
-    /// Paths of the manifests that the new one replaces.
+    /// The paths of the Iceberg manifests that the commit's new manifest replaces.
     replaced: Vec<String>,
 }
 
@@ -122,8 +126,8 @@ impl Table {
         Self { location, version: 0, document: Value::Null, manifests: Vec::new() }
     }
 
-    /// Parses a metadata file. Fails if the table has moved, is partitioned or is not format
-    /// version 2.
+    /// Parses an Iceberg metadata file. Fails if the table has moved to another location, is
+    /// partitioned, or does not use format version 2.
     pub fn read(location: &str, version: u64, bytes: &[u8]) -> Result<Self, TableError> {
         let describe = |reason: &str| format!("{location}/{}: {reason}", Self::path_of(version));
         let unsupported = |reason: &str| TableError::Unsupported(describe(reason));
@@ -150,8 +154,8 @@ impl Table {
         self.version
     }
 
-    /// Whether this version of the table still contains the snapshot that was current in the
-    /// version `earlier`.
+    /// Whether this version of the Iceberg table still contains the current snapshot of `earlier`,
+    /// an older version of the same table.
     pub fn includes(&self, earlier: &Self) -> bool {
         let id = &earlier.document["current-snapshot-id"];
         let mut snapshots = self.document["snapshots"].as_array().into_iter().flatten();
@@ -183,7 +187,8 @@ impl Table {
         })
     }
 
-    /// Loads the manifest list, and returns the paths of the manifests to load next.
+    /// Parses the Iceberg manifest list in `bytes`. Returns the paths of the newest manifests that
+    /// Keld wrote, which the caller should load next.
     pub fn load_manifest_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, TableError> {
         self.manifests = manifest::listed(bytes)
             .map_err(|reason| TableError::Corrupt(format!("{}: {reason}", self.location)))?;
@@ -391,8 +396,9 @@ impl Table {
         snapshot
     }
 
-    /// Removes snapshots and log entries replaced before `before_ms`, and returns the files to
-    /// delete.
+    /// Removes the Iceberg snapshots and metadata log entries that were superseded before
+    /// `before_ms` from the table metadata `document`. Returns the paths of the files that can then
+    /// be deleted.
     fn expire(&self, document: &mut Value, before_ms: i64) -> Vec<String> {
         // With tags, branches or `gc.enabled=false`, the user manages retention.
         if document["refs"].as_object().is_some_and(|refs| refs.len() > 1)

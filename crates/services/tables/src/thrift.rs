@@ -27,7 +27,8 @@ pub(crate) enum ElementType {
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     pub(crate) bytes: Vec<u8>,
-    /// The last field id written in each open struct.
+    /// A stack with the ID of the last field written in each Thrift struct that has not been closed
+    /// yet.
     last: Vec<u8>,
 }
 
@@ -89,7 +90,7 @@ impl Writer {
         self.text(text);
     }
 
-    /// Starts a struct field. [`Self::end`] closes it.
+    /// Starts the Thrift field with ID `number`, whose value is a struct. [`Self::end`] closes it.
     pub(crate) fn structure(&mut self, number: u8) {
         self.field(number, STRUCT);
         self.begin();

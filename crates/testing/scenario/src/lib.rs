@@ -25,8 +25,8 @@ use std::str::FromStr;
 
 /// Executes the commands of one scenario file in order.
 pub trait Script {
-    /// Whether an argument `name=value` with this name is parsed as an option. Otherwise it is a
-    /// positional argument.
+    /// Whether a scenario command's argument `name=value` with this name is parsed as an option. If
+    /// false, the whole argument is positional.
     fn is_option(_name: &str) -> bool {
         true
     }
@@ -38,9 +38,9 @@ pub trait Script {
 /// A parsed command: a verb, positional words and `name=value` options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Given<'a> {
-    /// The first word.
+    /// The name of the scenario command, which is the first word of its line.
     pub verb: &'a str,
-    /// The positional words, in order.
+    /// The scenario command's positional arguments, in order.
     pub words: Vec<&'a str>,
     /// Option values by name. The last occurrence wins.
     pub options: BTreeMap<&'a str, &'a str>,
@@ -67,7 +67,7 @@ impl<'a> Given<'a> {
         Self { verb, words, options }
     }
 
-    /// An option's value.
+    /// Returns the value of the command's option `name=value`, if it is given.
     pub fn option(&self, name: &str) -> Option<&'a str> {
         self.options.get(name).copied()
     }
@@ -80,7 +80,7 @@ impl<'a> Given<'a> {
         })
     }
 
-    /// Whether `word` is one of the positional words.
+    /// Whether `word` is one of the command's positional arguments.
     pub fn has(&self, word: &str) -> bool {
         self.words.contains(&word)
     }
@@ -137,7 +137,8 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Runs a file and returns its text with the actual output filled in.
+/// Runs the commands in the scenario file `text`. Returns that text with each expected output
+/// replaced by the actual output.
 #[track_caller]
 fn outcome<S: Script>(text: &str, script: &mut S) -> String {
     let mut out = String::new();

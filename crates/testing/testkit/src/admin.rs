@@ -6,7 +6,7 @@ use bytes::Bytes;
 use keld_wire::{Decode, Decoder, ResponseHeader, Rpc, encode_request};
 use std::time::Duration;
 
-/// Response timeout.
+/// How long a test waits for a node to respond to an admin request.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(15);
 
 /// Sends `request` to the node at `address`, using the latest stable version.

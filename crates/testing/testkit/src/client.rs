@@ -14,9 +14,9 @@ pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 /// A third-party Kafka client library.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Client {
-    /// `kafka-clients` 4.4.0.
+    /// The Java client, `kafka-clients` 4.4.0.
     Java,
-    /// `kafka-clients` 3.9.
+    /// The older Java client, `kafka-clients` 3.9.
     JavaOlder,
     /// librdkafka through `confluent-kafka` for Python.
     ConfluentPython,
@@ -37,7 +37,7 @@ pub enum Client {
 }
 
 impl Client {
-    /// All clients.
+    /// All third-party Kafka client libraries that the tests use.
     pub const ALL: [Self; 10] = [
         Self::Java,
         Self::JavaOlder,
@@ -97,7 +97,7 @@ impl Client {
 /// A serializer library that uses a schema registry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Serializer {
-    /// `confluent-kafka` for Python.
+    /// The Schema Registry serializers of `confluent-kafka` for Python.
     ConfluentPython,
     /// The Schema Registry package of `franz-go` for Go (`franz-go/pkg/sr`).
     FranzGo,
@@ -105,12 +105,12 @@ pub enum Serializer {
     KafkaJs,
     /// Apicurio's Java serializers, using Confluent's wire format.
     Apicurio,
-    /// Apache Avro for Java, prefixed with the schema ID.
+    /// Apache Avro for Java, with the schema ID written before each serialized value.
     Avro,
 }
 
 impl Serializer {
-    /// All serializers.
+    /// All Schema Registry serializer libraries that the tests use.
     pub const ALL: [Self; 5] =
         [Self::ConfluentPython, Self::FranzGo, Self::KafkaJs, Self::Apicurio, Self::Avro];
 
@@ -137,7 +137,7 @@ impl Serializer {
     }
 }
 
-/// Starts the driver for Kafka's share consumer and connects it to `bootstrap`.
+/// Starts the test program that wraps Kafka's share consumer, and connects it to `bootstrap`.
 pub fn start_share_driver(bootstrap: &str) -> Result<Driver> {
     let command = newest_java(&setup::java_share_driver()?, "ShareDriver")?;
     let mut driver = Driver::start("share consumers", command)?;
@@ -145,7 +145,8 @@ pub fn start_share_driver(bootstrap: &str) -> Result<Driver> {
     Ok(driver)
 }
 
-/// Starts the Chromium driver and opens `url`. `tests/js/browser_driver.js` lists its commands.
+/// Starts the test program that controls a Chromium browser, and opens `url`.
+/// `tests/js/browser_driver.js` lists its commands.
 pub fn start_browser(url: &str) -> Result<Driver> {
     let chromium = setup::chromium()?;
     let mut driver = Driver::start("chromium", node("browser_driver.js")?)?;

@@ -16,25 +16,26 @@ use tempfile::TempDir;
 /// timeouts of its own.
 const CALL_DEADLINE: Duration = Duration::from_secs(90);
 
-/// Why a command failed.
+/// The reason why a command failed that a test sent to a program wrapping a Kafka client library.
 #[derive(Debug, thiserror::Error)]
 pub enum DriverError {
     /// The client library returned an error, given in the library's own words.
     #[error("{0}")]
     Client(String),
-    /// The program exited or timed out.
+    /// The program that wraps the client library exited or timed out before it responded.
     #[error("driver {name} did not respond to {op}: {reason}")]
     Lost {
         /// The name of the client program that exited or timed out.
         name: String,
         /// The command that got no response.
         op: String,
-        /// The reason: an exit or a timeout.
+        /// Why the client program did not respond: it exited or it timed out.
         reason: String,
     },
 }
 
-/// A running client program; killed when dropped.
+/// A running program that wraps a client library and executes the commands that a test sends it. It
+/// is killed when dropped.
 #[derive(Debug)]
 pub struct Driver {
     name: String,
@@ -46,7 +47,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Starts the program.
+    /// Spawns `command` as a program that wraps a client library and takes commands from the test.
     pub fn start(name: &str, mut command: Command) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("keld-driver-").tempdir()?;
         let stderr = directory.path().join("stderr.txt");
@@ -75,7 +76,7 @@ impl Driver {
         &self.name
     }
 
-    /// Sends one command and returns its result.
+    /// Sends the command `op` to the client program, and returns its result or its error.
     pub fn try_call(&mut self, op: &str, mut arguments: Value) -> Result<Value, DriverError> {
         let lost = |name: &str, reason: String| DriverError::Lost {
             name: name.to_owned(),
@@ -111,7 +112,7 @@ impl Driver {
         }
     }
 
-    /// Sends one command that must succeed.
+    /// Sends the command `op` to the client program and returns its result. Panics if it fails.
     #[track_caller]
     pub fn call(&mut self, op: &str, arguments: Value) -> Value {
         match self.try_call(op, arguments.clone()) {
@@ -124,7 +125,8 @@ impl Driver {
         }
     }
 
-    /// Sends one command that must fail and returns the error's text.
+    /// Sends the command `op` to the client program and returns the error's text. Panics if the
+    /// command succeeds.
     #[track_caller]
     pub fn call_err(&mut self, op: &str, arguments: Value) -> String {
         match self.try_call(op, arguments.clone()) {
@@ -143,7 +145,7 @@ impl Driver {
         text.get(start..).unwrap_or_default().to_owned()
     }
 
-    /// Kills the program to simulate a crash.
+    /// Kills the client program to simulate an application crash.
     pub fn kill(mut self) {
         self.end();
     }

@@ -110,7 +110,8 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Formats the nodes in parallel, because each JVM takes a second to start.
+    /// Formats the storage of all nodes. This runs in parallel, because each JVM takes a second to
+    /// start.
     fn format_all(&self) -> Result<()> {
         thread::scope(|scope| {
             let ids = self.places.keys();
@@ -148,7 +149,8 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Starts a node without waiting for it. Also suits starts that are expected to fail.
+    /// Spawns node `id` without waiting until it is ready. Tests also use this when they expect the
+    /// startup to fail.
     pub fn spawn(&mut self, id: i32) -> Result<()> {
         let network = self.network.clone();
         let place = self.find_mut(id)?;
@@ -172,7 +174,8 @@ impl TestCluster {
         result.unwrap_or_else(|error| panic!("{error:#}"))
     }
 
-    /// The network between the nodes.
+    /// Returns the proxy network between the nodes, through which tests inject delays and network
+    /// partitions.
     pub fn network(&self) -> &Network {
         &self.network
     }
@@ -195,7 +198,8 @@ impl TestCluster {
         places.map(|(id, _)| *id).collect()
     }
 
-    /// The IDs of the brokers that are running and are neither paused nor unplugged.
+    /// The IDs of the brokers that are running and are neither paused nor disconnected from the
+    /// virtual network.
     pub fn running_brokers(&self) -> Vec<i32> {
         let runs = |place: &ClusterNode| place.node.pid().is_some() && !place.is_silent;
         let places = self.places.iter().filter(|(_, place)| place.roles.is_broker() && runs(place));
@@ -291,7 +295,7 @@ impl TestCluster {
         Self::done(self.find_mut(id)).is_silent = true;
     }
 
-    /// Reconnects an unplugged node.
+    /// Reconnects node `id` to the virtual network switch after `unplug`.
     #[track_caller]
     pub fn plug(&mut self, id: i32) {
         Self::done(self.switch().and_then(|switch| switch.plug(id, true)));
@@ -310,7 +314,8 @@ impl TestCluster {
         }
     }
 
-    /// Undoes [`Self::lose`]. Unplugged nodes stay unplugged.
+    /// Stops the packet loss that [`Self::lose`] injected. Nodes that are disconnected from the
+    /// virtual switch stay disconnected.
     #[track_caller]
     pub fn stop_dropping_packets(&mut self) {
         Self::done(self.switch().and_then(Switch::heal));
@@ -417,7 +422,8 @@ impl TestCluster {
         })
     }
 
-    /// Waits until a partition has a leader other than `but`, and returns it.
+    /// Waits until the partition has a leader that is not the broker `but`, and returns the
+    /// leader's ID.
     #[track_caller]
     pub fn await_leader(&self, topic: &str, partition: i32, but: Option<i32>) -> i32 {
         eventually_within("the partition has a leader", TIMEOUT, || {

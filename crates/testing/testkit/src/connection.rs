@@ -6,10 +6,12 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// A larger response indicates a broker bug and is not allocated.
+/// The maximum size in bytes of a response frame that a test reads. A larger length indicates a
+/// broker bug, and no memory is allocated for it.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 
-/// A TCP connection that reads and writes whole frames.
+/// A test's TCP connection to a broker, which reads and writes length-prefixed Kafka protocol
+/// frames.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,

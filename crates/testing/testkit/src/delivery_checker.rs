@@ -8,12 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A producer and partition pair, within which records are numbered.
+/// One producer writing to one partition. Each such pair numbers its test records separately.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Sender {
     /// The producer's name, without spaces.
     pub producer: String,
-    /// The partition that it sends to.
+    /// The partition that the producer sends these records to.
     pub partition: i32,
 }
 
@@ -27,7 +27,7 @@ impl Sender {
 /// A record that the broker acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Acknowledged {
-    /// The producer and partition.
+    /// The producer that sent the record, and the partition that it was sent to.
     pub sender: Sender,
     /// The record's position among those that its producer sent to this partition, starting at 0.
     pub sequence: u64,
@@ -44,7 +44,8 @@ pub struct Received {
     pub partition: i32,
     /// The record's offset.
     pub offset: i64,
-    /// The value: `producer partition sequence`, optionally followed by a space and more text.
+    /// The test record's value: `producer partition sequence`, optionally followed by a space and
+    /// more text.
     pub value: String,
 }
 
@@ -60,7 +61,7 @@ pub struct Reading {
 /// The observations of all producers and consumers in a test.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct History {
-    /// The number of records that each sender sent.
+    /// The number of records that each producer sent to each partition.
     pub sent: BTreeMap<Sender, u64>,
     /// All acknowledged records.
     pub acknowledged: Vec<Acknowledged>,
@@ -98,7 +99,8 @@ pub enum Violation {
         /// The two offsets at which the consumer received the same record.
         offsets: [i64; 2],
     },
-    /// A consumer received a record after a later record of the same sender.
+    /// A consumer received two records in a different order than their producer sent them to the
+    /// partition.
     Reordered {
         /// The name of the consumer that received the records out of order.
         reader: String,
@@ -115,7 +117,8 @@ pub enum Violation {
         /// The received record that no producer sent.
         record: Received,
     },
-    /// A record's offset is not greater than the previous record's.
+    /// A consumer received a record whose offset is not greater than that of the previous record
+    /// from the same partition.
     NotAscending {
         /// The name of the consumer that saw offsets that did not increase.
         reader: String,
@@ -159,11 +162,13 @@ pub struct Silence {
     pub length_ms: u64,
 }
 
-/// The offset at which each record was first received.
+/// The offset at which a consumer first received each record, keyed by the record's producer,
+/// partition and sequence number.
 type Found = BTreeMap<(Sender, u64), i64>;
 
 impl History {
-    /// Returns all violations in no particular order. A valid history has none.
+    /// Checks the recorded sends, acks and reads for violated delivery guarantees, and returns all
+    /// violations in no particular order.
     pub fn violations(&self) -> Vec<Violation> {
         let mut violations = self.acknowledged_twice();
         for reading in &self.readings {
@@ -221,7 +226,8 @@ impl History {
         violations
     }
 
-    /// Checks one consumer's records and returns the offset of each record that was really sent.
+    /// Checks the records that one consumer received, and adds any problems to `violations`.
+    /// Returns the offset of each received record that a producer really sent.
     fn examine(&self, reading: &Reading, violations: &mut Vec<Violation>) -> Found {
         let reader = || reading.reader.clone();
         let mut found = Found::new();

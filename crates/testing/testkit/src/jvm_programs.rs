@@ -14,8 +14,8 @@ const WORKER: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
 
 const HEAP_MB: u32 = 384;
 
-/// A running program. Dropping it kills the process and, if the test failed, prints its last
-/// output.
+/// A Java program that a test runs. Dropping it kills the process and, if the test failed, prints
+/// its last output.
 #[derive(Debug)]
 pub struct Program {
     name: String,

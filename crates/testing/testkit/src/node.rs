@@ -34,7 +34,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(60);
 /// The broker implementation that a node runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Broker {
-    /// This project's binary, dev profile.
+    /// Keld's own binary, built with Cargo's `dev` profile.
     Keld,
     /// Apache Kafka 4.4.0 from its jars.
     Kafka,
@@ -61,17 +61,19 @@ pub struct NodeOptions {
     pub properties: Vec<(String, String)>,
     /// Number of data directories; 0 means 1.
     pub log_dirs: usize,
-    /// Puts the last data directory on a small volume of its own.
+    /// If set, the node's last data directory is on its own size-limited volume, so that a test can
+    /// fill the disk.
     pub small_disk: Option<SmallDisk>,
-    /// The node's cluster membership. The default is a single node 1 with both roles.
+    /// The node's ID, roles and addresses within a cluster. `None` means a single-node cluster
+    /// whose node 1 is both broker and controller.
     pub member: Option<Member>,
     /// The network namespace to run the node in, if any. The node listens there on the address in
     /// `member`.
     pub space: Option<Namespace>,
 }
 
-/// A tmpfs volume in the node's own mount namespace, which disappears when the process exits. Tests
-/// that do not run as root also use a user namespace.
+/// A size-limited tmpfs volume for disk-full tests. It is mounted in the node's own mount namespace
+/// and disappears when the process exits. Tests that do not run as root also use a user namespace.
 #[derive(Clone, Copy, Debug)]
 pub struct SmallDisk {
     /// The size of the volume.
@@ -94,7 +96,8 @@ shift 4
 exec "$@"
 "#;
 
-    /// Wraps `node` so that `directory` is on a small volume mounted at `volume`.
+    /// Wraps the command `node` so that the data directory `directory` is on a size-limited volume,
+    /// mounted at `volume`.
     fn around(self, node: &Command, directory: &Path, volume: &Path) -> Result<Command> {
         fs::create_dir_all(volume)?;
         let mut command = Command::new("unshare");
@@ -142,7 +145,8 @@ impl TestNode {
         Self::started(Broker::Kafka, NodeOptions::default())
     }
 
-    /// Formats and starts a node of [`Broker::under_test`].
+    /// Formats and starts a node of the implementation that the tests run against,
+    /// [`Broker::under_test`].
     pub fn under_test() -> Result<Self> {
         Self::started(Broker::under_test(), NodeOptions::default())
     }
@@ -154,7 +158,7 @@ impl TestNode {
         Ok(node)
     }
 
-    /// Formats a node without starting it.
+    /// Creates a test node and formats its storage, without starting it.
     pub fn formatted(broker: Broker, options: NodeOptions) -> Result<Self> {
         let mut node = Self::prepared(broker, options)?;
         node.pick_ports()?;
@@ -178,7 +182,8 @@ impl TestNode {
         Ok(node)
     }
 
-    /// Runs the storage tool with `arguments` on this node's properties.
+    /// Formats the node's storage with Keld's or Kafka's storage tool, passing it `arguments`.
+    /// Returns the tool's exit status and output.
     pub fn format(&self, arguments: &[&str]) -> Result<(ExitStatus, String)> {
         let mut command = match self.broker {
             Broker::Keld => {
@@ -223,7 +228,8 @@ impl TestNode {
         Ok(false)
     }
 
-    /// Starts the process without waiting for it. Suits starts that are expected to fail.
+    /// Spawns the node's process without waiting until it is ready. Tests also use this when they
+    /// expect the startup to fail.
     pub fn spawn(&mut self) -> Result<()> {
         let log = File::create(self.output_file())?;
         let mut command = match self.broker {
@@ -313,8 +319,8 @@ impl TestNode {
         }
     }
 
-    /// Starts `broker` with the same directory, ports and properties. The current process must be
-    /// stopped or killed first.
+    /// Starts the implementation `broker` (Keld or Kafka) with this node's data directory, ports
+    /// and properties. The current process must be stopped or killed first.
     pub fn taken_over_by(mut self, broker: Broker) -> Result<Self> {
         self.hand_over(broker)?;
         self.start()?;
@@ -369,7 +375,7 @@ impl TestNode {
         self.options.member.as_ref().map_or(Ipv4Addr::LOCALHOST, |member| member.address)
     }
 
-    /// The broker implementation.
+    /// Returns the implementation that the node runs: Keld or Apache Kafka.
     pub fn broker(&self) -> Broker {
         self.broker
     }
@@ -394,7 +400,8 @@ impl TestNode {
         self.directory.path().join("log0")
     }
 
-    /// The last data directory, which is on the small volume if there is one.
+    /// Returns the node's last data directory, which is the one on the size-limited volume if the
+    /// node has such a volume.
     pub fn small_directory(&self) -> PathBuf {
         let last = self.options.log_dirs.max(1) - 1;
         self.directory.path().join(format!("log{last}"))

@@ -26,7 +26,8 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// The ID of the node that opened a connection, or `None` for a client.
 type Source = Option<i32>;
 
-/// The links between the nodes of a cluster. Client traffic is never held back.
+/// The proxied network between the nodes of a test cluster, in which tests inject delays and
+/// network partitions. Client traffic is never held back.
 #[derive(Clone, Debug, Default)]
 pub struct Network(Arc<Shared>);
 
@@ -68,13 +69,14 @@ impl Open {
 }
 
 impl Network {
-    /// Holds back everything that `from` sends to `to`, including responses.
+    /// Blocks all traffic from node `from` to node `to`, including responses, by holding it in the
+    /// proxy.
     pub fn cut(&self, from: i32, to: i32) {
         self.lock().cut.insert((from, to));
     }
 
-    /// Partitions `node` from `others`. `sends` holds back its outgoing traffic, and `receives` its
-    /// incoming traffic.
+    /// Creates a network partition between `node` and `others`. If `sends` is true, the node's
+    /// outgoing traffic is blocked. If `receives` is true, its incoming traffic is blocked.
     pub fn isolate(&self, node: i32, others: &[i32], sends: bool, receives: bool) {
         let mut state = self.lock();
         for other in others.iter().copied().filter(|other| *other != node) {
@@ -129,7 +131,8 @@ impl Network {
         };
     }
 
-    /// Closes all connections and wakes all blocked threads.
+    /// Shuts down the test network: closes all proxied connections and wakes all blocked proxy
+    /// threads.
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.is_closed = true;
@@ -163,7 +166,8 @@ impl Network {
         pids.into_iter().find(|(_, pid)| owns_socket(*pid, &inode)).map(|(node, _)| node)
     }
 
-    /// Registers a connection and starts copying in both directions.
+    /// Registers a proxied connection and starts forwarding bytes in both directions between the
+    /// sockets `made` and `reached`.
     fn carry(&self, source: Source, node: i32, made: TcpStream, reached: TcpStream) -> Result<()> {
         made.set_nodelay(true)?;
         reached.set_nodelay(true)?;
@@ -253,12 +257,13 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// The port that the node advertises.
+    /// Returns the port that this proxy listens on, which the node advertises as its own.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Sets the port that the node really listens on, or 0 if it is not running.
+    /// Sets the port to which the proxy forwards connections: the one that the node listens on, or
+    /// 0 if the node is not running.
     pub fn set_target(&self, port: u16) {
         self.target.store(port, Ordering::Release);
     }
@@ -272,9 +277,9 @@ impl Drop for Proxy {
     }
 }
 
-/// Resets a connection to a node that is not listening, by closing it with a request unread.
-/// Clients take a normal close before any response to mean that the broker requires TLS, and give
-/// up.
+/// Resets a connection that the proxy accepted for a node that is not listening. It causes a TCP
+/// reset by closing the socket with a request unread. After a normal close without any response,
+/// clients would assume that the broker requires TLS, and give up.
 fn turn_away(made: &TcpStream) {
     // A peer that sends nothing or has left needs no reset.
     let _ = made.set_read_timeout(Some(Duration::from_secs(5))).and_then(|()| made.peek(&mut [0]));

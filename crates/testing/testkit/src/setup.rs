@@ -84,8 +84,8 @@ pub fn kafka_jars() -> Result<PathBuf> {
     maven("kafka-4.4.0", "pom.xml")
 }
 
-/// A class data archive for Kafka's nodes and clients, which halves a node's startup CPU time. A
-/// JVM that cannot use the archive ignores it.
+/// Returns the path of a JVM class data sharing archive for Kafka's nodes and clients, which halves
+/// a node's startup CPU time. A JVM that cannot use the archive ignores it.
 pub fn kafka_classes() -> Result<PathBuf> {
     const FILE: &str = "classes.jsa";
     let (jars, folder) = (kafka_jars()?, tests_directory().join("java"));
@@ -119,7 +119,7 @@ pub fn avro_oracle() -> Result<PathBuf> {
     javac("avro-oracle", &avro_jars()?, &["AvroOracle.java"])
 }
 
-/// The compiled driver for the Java serializers.
+/// Returns the path of the compiled test program that wraps the Java Schema Registry serializers.
 pub fn java_schemas_driver() -> Result<PathBuf> {
     javac("schemas-driver", &avro_jars()?, &["SchemasDriver.java"])
 }
@@ -190,7 +190,8 @@ fn maven(name: &str, pom: &str) -> Result<PathBuf> {
     })
 }
 
-/// Compiled classes of the Java programs, against Kafka 4.4.0.
+/// Returns the path of the Java test programs that wrap Kafka's clients and tools, compiled against
+/// Kafka 4.4.0.
 pub fn java_driver() -> Result<PathBuf> {
     javac(
         "java-driver",
@@ -206,12 +207,13 @@ pub fn java_driver() -> Result<PathBuf> {
     )
 }
 
-/// The compiled driver of Kafka's share consumer.
+/// Returns the path of the compiled test program that wraps Kafka's share consumer.
 pub fn java_share_driver() -> Result<PathBuf> {
     javac("share-driver", &kafka_jars()?, &["ShareDriver.java"])
 }
 
-/// Compiled classes of the Java driver, against the older client.
+/// Returns the path of the Java test program that wraps Kafka's clients, compiled against the older
+/// client release.
 pub fn older_java_driver() -> Result<PathBuf> {
     let sources =
         ["Driver.java", "Load.java", "Follower.java", "Attendant.java", "Transactions.java"];
@@ -262,7 +264,8 @@ fn python_with(name: &str, requirements: &str) -> Result<PathBuf> {
     Ok(folder.join("bin/python"))
 }
 
-/// The `node_modules` directory. The JavaScript drivers are in its parent.
+/// Returns the `node_modules` directory of the JavaScript test clients. The test programs that wrap
+/// those clients are in its parent directory.
 pub fn node_modules() -> Result<PathBuf> {
     let source = tests_directory().join("js");
     let drivers = [
@@ -313,7 +316,8 @@ pub fn shellcheck() -> Result<PathBuf> {
     debian("shellcheck", "shellcheck")
 }
 
-/// The directory of the compiled Go drivers `franz`, `sarama` and `schemas`.
+/// Returns the directory of the compiled Go test programs `franz`, `sarama` and `schemas`, which
+/// wrap Go client libraries.
 pub fn go_drivers() -> Result<PathBuf> {
     let source = tests_directory().join("go");
     let mut inputs = vec![source.join("go.mod"), source.join("go.sum")];
@@ -333,7 +337,8 @@ pub fn go_drivers() -> Result<PathBuf> {
     })
 }
 
-/// The compiled Rust driver. Its crate is outside the workspace because librdkafka is C.
+/// Returns the path of the compiled test program that wraps the `rdkafka` crate. It is built
+/// outside the workspace, because librdkafka is C code.
 pub fn rust_driver() -> Result<PathBuf> {
     let source = tests_directory().join("rust");
     let inputs = [source.join("Cargo.toml"), source.join("Cargo.lock"), source.join("src/main.rs")];
@@ -465,7 +470,8 @@ fn debian(program: &str, name: &str) -> Result<PathBuf> {
     found().with_context(|| format!("apt installed {name}, but {program} is missing"))
 }
 
-/// Creates `target/test-deps/<name>` with `install`, unless its stamp matches `inputs`.
+/// Returns the directory `target/test-deps/<name>` of a test dependency. It first runs `install`,
+/// unless a stamp file shows that the `inputs` are unchanged since the last installation.
 fn installed(
     name: &str,
     inputs: &[&Path],
@@ -492,7 +498,8 @@ fn installed(
     Ok(target)
 }
 
-/// FNV-1a over the inputs' bytes and their paths in the workspace, which may have moved.
+/// Computes an FNV-1a hash of the contents and paths of the `inputs`. The paths are relative to the
+/// workspace, so that moving the workspace does not change the hash.
 fn fingerprint(inputs: &[&Path]) -> Result<String> {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for input in inputs {
@@ -505,7 +512,8 @@ fn fingerprint(inputs: &[&Path]) -> Result<String> {
     Ok(format!("{hash:016x}\n"))
 }
 
-/// Blocks other installers until the returned file is dropped.
+/// Takes a file lock that keeps other processes from installing test dependencies until the
+/// returned file is dropped.
 fn lock_dependencies() -> Result<File> {
     fs::create_dir_all(dependencies())?;
     let file = File::create(dependencies().join("lock"))?;

@@ -37,7 +37,7 @@ impl ToolOutput {
 pub struct Tools(Driver);
 
 impl Tools {
-    /// Starts the JVM.
+    /// Starts the JVM that runs Kafka's command-line tools.
     pub fn start() -> Result<Self> {
         let mut command = crate::jvm::java_with_kafka(384, &[&setup::java_driver()?])?;
         command

@@ -60,7 +60,7 @@ pub fn in_own_network(body: impl FnOnce()) {
 pub struct Namespace {
     /// The address of the namespace's interface.
     pub address: Ipv4Addr,
-    /// A process in the namespace.
+    /// The PID of a process that runs in the network namespace.
     pid: u32,
 }
 
@@ -136,7 +136,8 @@ impl Switch {
         Ok(space)
     }
 
-    /// Plugs a node into the switch or unplugs it.
+    /// Connects node `id` to the virtual network switch if `is_in` is true, and disconnects it if
+    /// false.
     pub(crate) fn plug(&self, id: i32, is_in: bool) -> Result<()> {
         self.find(id)?;
         ip(&format!("link set n{id} {}", if is_in { "up" } else { "down" }))
@@ -151,7 +152,7 @@ impl Switch {
         Ok(())
     }
 
-    /// Undoes every [`Self::lose`].
+    /// Stops all packet loss that [`Self::lose`] injected.
     pub(crate) fn heal(&mut self) -> Result<()> {
         for (from, to) in std::mem::take(&mut self.lost) {
             let address = self.find(to)?.address;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest time that a fault may stall a producer.
+/// The longest time that an injected fault may stall a test producer before the test fails.
 const PROGRESS_DEADLINE: Duration = Duration::from_secs(60);
 
 /// A producer that runs until [`Workload::finish`] is called.
@@ -71,7 +71,7 @@ impl Workload {
         });
     }
 
-    /// Counts of acknowledged and failed records.
+    /// Asks the test producer for its current counts of acknowledged and failed records.
     fn status(&mut self) -> Result<Value> {
         Ok(self.driver.try_call("load_status", json!({}))?)
     }

@@ -10,7 +10,7 @@ use crate::connector_types::KINDS;
 /// Connector settings that have no counterpart in a pipe's settings.
 const IDLE: [&str; 3] = ["name", "connector.class", "tasks.max"];
 
-/// Kafka Connect's setting names, each with the pipe's name for it.
+/// Pairs of a Kafka Connect setting name and the name of the equivalent pipe setting.
 const NAMES: [(&str, &str); 2] =
     [("topics", "from"), ("errors.deadletterqueue.topic.name", "errors.topic")];
 
@@ -29,7 +29,8 @@ pub(super) fn end_of(is_source: bool) -> &'static str {
     if is_source { "source" } else { "sink" }
 }
 
-/// The connector class name, such as `HttpSource` for the source `http`.
+/// Returns the Kafka Connect connector class name for a source or sink type, such as `HttpSource`
+/// for the source `http`.
 pub(super) fn class_of(kind: &Kind, is_source: bool) -> String {
     let (first, rest) = kind.name.split_at(1);
     let end = if is_source { "Source" } else { "Sink" };
@@ -127,7 +128,8 @@ pub(super) fn described(class: &str) -> Result<Value, String> {
     Ok([class, common].into_iter().chain(own).collect())
 }
 
-/// Validates a configuration, and attaches the error to the setting that caused it.
+/// Validates a connector configuration for the Connect REST API, and reports any error on the
+/// setting that caused it.
 pub(super) fn validated(
     class: &str,
     parse: impl Fn(&str) -> Result<BTreeMap<String, String>, String>,

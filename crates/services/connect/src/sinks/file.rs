@@ -36,7 +36,7 @@ struct FileSink {
     open: BTreeMap<TopicPartition, OutputFile>,
 }
 
-/// An open output file and its valid length.
+/// A file that the `file` sink has open, and the length in bytes at which the next write starts.
 #[derive(Clone, Debug)]
 struct OutputFile {
     path: PathBuf,
@@ -100,7 +100,8 @@ impl Sink for FileSink {
     }
 }
 
-/// The value as one line. A value that contains line breaks is encoded as JSON.
+/// Formats a record's value as one line of the output file. A value that contains line breaks is
+/// encoded as JSON.
 fn line(item: &Item) -> String {
     let text = item.text();
     if !text.contains(['\n', '\r']) {
@@ -115,7 +116,8 @@ fn line(item: &Item) -> String {
     }
 }
 
-/// Opens a file and truncates it to the committed length.
+/// Opens or creates an output file, and truncates it to `length`, its size at the last offset
+/// commit, if that is known and the file is longer.
 fn cut(disk: &dyn Disk, path: PathBuf, length: Option<u64>) -> io::Result<OutputFile> {
     let file = disk.open(&path, OpenMode::Create)?;
     let found = file.len()?;

@@ -72,7 +72,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 struct HttpSink {
     clock: Arc<dyn Clock>,
     endpoint: Endpoint,
-    /// The URL for messages, without its query string, which may contain a secret.
+    /// The sink's URL as shown in error messages. It omits the query string, which may contain a
+    /// secret.
     shown: String,
     pipe: String,
     head: String,
@@ -118,7 +119,8 @@ fn open(ctx: SinkContext) -> SinkFuture {
     })
 }
 
-/// The fixed headers of each request, including the configured ones.
+/// Builds the HTTP headers that the sink sends with every request, including those that the user
+/// configured.
 pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
     let mut head = format!("Content-Type: {kind}\r\nUser-Agent: keld\r\n");
     for (name, value) in options.all("header.") {
@@ -132,7 +134,8 @@ pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
     Ok(head)
 }
 
-/// Creates the endpoint for a URL. `setting` names the URL's setting in errors.
+/// Creates the HTTP endpoint to which a sink sends its requests. `setting` is the name of the pipe
+/// setting that holds the URL, for error messages.
 pub(super) async fn endpoint(
     place: &WorkerContext,
     options: &Options,
@@ -162,7 +165,7 @@ pub(super) fn summary(answer: &HttpResponse) -> String {
     format!("HTTP {}: {text}", answer.status)
 }
 
-/// The error for a response after which the request is retried.
+/// Builds the sink error for an HTTP response that calls for retrying the request.
 pub(super) fn retriable(answer: &HttpResponse, now_ms: i64) -> SinkError {
     let of_date = |text: &str| {
         let at_ms = DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond();
@@ -238,7 +241,7 @@ impl HttpSink {
     }
 }
 
-/// The value as JSON. A value that is not valid JSON becomes a string.
+/// Returns a record's value as JSON. A value that is not valid JSON becomes a JSON string.
 pub(super) fn value(item: &Item) -> Value {
     match &item.value {
         Payload::Nothing => Value::Null,

@@ -56,7 +56,8 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// The initial maximum size of a request with several documents. A 413 response halves it.
+/// The initial maximum size in bytes of an OpenSearch bulk request with several documents. The sink
+/// halves its limit after an HTTP 413 response.
 const BODY_BYTES_MAX: usize = 5 << 20;
 
 /// The maximum size of a response body.
@@ -86,13 +87,14 @@ const NEEDS_CREATE: &str = "op_type of create";
 struct OpenSearchSink {
     clock: Arc<dyn Clock>,
     endpoint: Endpoint,
-    /// The URL for messages, without its query string, which may contain a secret.
+    /// The OpenSearch URL as shown in error messages. It omits the query string, which may contain
+    /// a secret.
     url: String,
     head: String,
     index: String,
     is_by_key: bool,
     body_bytes_max: usize,
-    /// The indexes that are known to be data streams.
+    /// The names of the OpenSearch indexes that are known to be data streams.
     data_streams: BTreeSet<String>,
 }
 
@@ -134,8 +136,8 @@ struct ActionResult {
     error: Value,
 }
 
-/// The rejected documents of a bulk response, by index. An error means that the request must be
-/// retried.
+/// Parses an OpenSearch bulk response, and returns each rejected document's position in the request
+/// with the reason. An error means that the request must be retried.
 fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>, String> {
     let response = serde_json::from_str::<BulkResponse>(&String::from_utf8_lossy(body)).ok();
     let response = response.filter(|response| response.items.len() == count);
@@ -212,7 +214,8 @@ impl OpenSearchSink {
         Ok(self.endpoint.ask(request).await.map_err(|error| error.to_string())?)
     }
 
-    /// Indexes items, and returns those that are rejected.
+    /// Indexes records as OpenSearch documents. Returns the position of each rejected record in
+    /// `items`, with the reason.
     async fn index(&mut self, items: &[Item]) -> Result<Vec<(usize, String)>, SinkError> {
         let (mut refused, mut documents) = (Vec::new(), Vec::new());
         for (index, item) in items.iter().enumerate() {

@@ -77,7 +77,7 @@ struct PostgresSink {
     config: PgConfig,
     table: String,
     connection: Option<PgConnection>,
-    /// The id of each topic, which reveals a recreated topic, and its number of partitions.
+    /// The ID and partition count of each input topic. A changed ID reveals a recreated topic.
     topics: BTreeMap<TopicName, (String, usize)>,
     applies_truncate: bool,
     foreign_key_wait: Duration,
@@ -132,7 +132,8 @@ impl PostgresSink {
         }
     }
 
-    /// Adds the missing grant to a privilege error from writing a topic's records.
+    /// If `error` is a PostgreSQL permission error from writing the records of `topic`, adds the
+    /// missing `GRANT` statement to its text.
     fn explain(&self, topic: &TopicName, error: String) -> String {
         let table = self.table_of(topic);
         let privilege = match table.split_once('.') {
@@ -150,7 +151,8 @@ impl PostgresSink {
         self.config.suggest_grant(error, &privilege)
     }
 
-    /// The columns and key of a topic's target table, cached until a write fails.
+    /// Returns the columns and primary key of the PostgreSQL table that receives a topic's records.
+    /// They are cached until a write fails.
     async fn target(
         &mut self,
         connection: &mut PgConnection,
@@ -202,9 +204,10 @@ impl PostgresSink {
         now < since + self.foreign_key_wait
     }
 
-    /// Records the `offset` at which a partition waits for a row that a foreign key refers to. An
-    /// expired wait is kept while batches keep violating foreign keys, so that a run of orphan rows
-    /// waits only once.
+    /// Tracks since when the partition's record at `offset` has been postponed by a foreign key
+    /// violation. `None` means that no record is postponed. The start time is kept, even after the
+    /// wait has timed out, until a batch has no foreign key violation. A series of rows with
+    /// missing parents thus waits only once.
     fn track_wait(
         &mut self,
         partition: &TopicPartition,
@@ -221,7 +224,7 @@ impl PostgresSink {
         }
     }
 
-    /// Writes a batch and its offset in one transaction.
+    /// Writes a batch of records and the offset after it to PostgreSQL in one database transaction.
     async fn carry(
         &mut self,
         connection: &mut PgConnection,
@@ -291,8 +294,8 @@ impl PostgresSink {
     }
 }
 
-/// Writes items, and returns those that the database rejects. It finds them by bisecting the batch.
-/// With `may_defer`, it stops at the first item that violates a foreign key.
+/// Writes records to PostgreSQL, and returns those that the database rejects, which it finds by
+/// bisecting the batch. With `may_defer`, it stops at the first record that violates a foreign key.
 async fn insert(
     connection: &mut PgConnection,
     target: &TargetTable,

@@ -100,7 +100,7 @@ const BUFFER_BYTES_MAX: usize = 16 << 20;
 /// The estimated memory overhead per buffered record in bytes.
 const ROW_BYTES: usize = 100;
 
-/// The maximum number of attempts for a commit that conflicts with other writers.
+/// The maximum number of attempts for an Iceberg commit that conflicts with other writers.
 const ATTEMPTS_MAX: u32 = 100;
 
 struct TableSink {
@@ -114,26 +114,29 @@ struct TableSink {
     /// The column types that the user configured with the settings `sink.column.NAME`, by column
     /// name.
     told: BTreeMap<String, keld_tables::ColumnType>,
-    /// The configured column types, merged with those of the latest schema.
+    /// The Iceberg column types by column name: those that the user configured, plus those from the
+    /// latest record schema.
     kinds: Arc<BTreeMap<String, keld_tables::ColumnType>>,
-    /// The schema of the last record that had one, with the units of its timestamps.
+    /// The Schema Registry schema of the most recent record that had one, with the units of the
+    /// schema's timestamp fields.
     schema: Option<(Arc<Schema>, Arc<TimeUnits>)>,
     held: BTreeMap<TopicPartition, PartitionBuffer>,
 }
 
 /// The buffered rows of one partition.
 struct PartitionBuffer {
-    /// The topic id, which reveals a recreated topic.
+    /// The ID of the topic that the buffered records come from. A changed ID reveals a recreated
+    /// topic.
     topic_id: String,
     rows: Arc<Vec<Row>>,
     bytes: usize,
-    /// The offset after the buffered records.
+    /// The offset that follows the partition's last buffered record.
     next: i64,
     /// When the oldest buffered batch arrived.
     since: Option<Duration>,
 }
 
-/// Data files that are written but not yet committed.
+/// Parquet data files that have been written to storage but not yet committed to the Iceberg table.
 struct PendingFiles {
     columns: Columns,
     files: Vec<DataFile>,
@@ -167,8 +170,9 @@ fn open(ctx: SinkContext) -> SinkFuture {
     })
 }
 
-/// Parses an offset property. Returns 0 if it is missing or belongs to an earlier topic of the same
-/// name.
+/// Parses the Iceberg table property that stores a partition's next offset, in the form
+/// `TOPIC_ID OFFSET`. Returns 0 if the property is missing or belongs to an earlier topic of the
+/// same name.
 fn position(told: Option<&str>, topic_id: &str) -> i64 {
     let told = told.and_then(|told| told.split_once(' ')).filter(|(id, _)| *id == topic_id);
     told.and_then(|(_, next)| next.parse().ok()).unwrap_or_default()
@@ -183,7 +187,8 @@ impl TableSink {
         format!("{:016x}", self.place.env.random.next_u64())
     }
 
-    /// Takes column types from a record's schema, and returns the units of its timestamps.
+    /// Updates the sink's column types from a record's schema, and returns the units of the
+    /// schema's timestamp fields.
     fn use_schema(&mut self, schema: &Arc<Schema>) -> Arc<TimeUnits> {
         if let Some((known, units)) = &self.schema
             && Arc::ptr_eq(known, schema)
@@ -199,7 +204,8 @@ impl TableSink {
         units
     }
 
-    /// Commits all buffered rows of a topic, and returns the offsets to commit to the group.
+    /// Commits all buffered rows of a topic to its Iceberg table, and returns the offsets to commit
+    /// to the consumer group.
     async fn flush(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, Offset)>, String> {
         let mut is_there = false;
         for _ in 0..ATTEMPTS_MAX {
@@ -269,8 +275,9 @@ impl TableSink {
         Ok(PendingFiles { columns, files: made, merged: BTreeSet::new(), offset_updates })
     }
 
-    /// Commits data files, and retries on conflicts. Returns false if the files are outdated: they are
-    /// then deleted, unless a version may refer to them.
+    /// Commits data files to the topic's Iceberg table, and retries on conflicts. Returns false if
+    /// a concurrent commit made the files outdated. They are then deleted, unless a table version
+    /// may refer to them.
     async fn commit(&mut self, topic: &TopicName, made: &PendingFiles) -> Result<bool, String> {
         let env = self.place.env.clone();
         // The catalog rejects a commit on a stale version, so the first attempt may use the cache.
@@ -314,7 +321,7 @@ impl TableSink {
         Ok(false)
     }
 
-    /// Compacts a partition's small files if there are enough of them.
+    /// Merges a partition's small Iceberg data files, if there are enough of them.
     async fn merge(&mut self, partition: &TopicPartition) -> Result<(), String> {
         let topic = &partition.topic;
         let Some(table) = self.catalog.cached(topic) else { return Ok(()) };

@@ -70,7 +70,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The key of a stored source position whose presence shows that the pipe has run before.
 const BEGUN: &str = "begun";
 
-/// The maximum number of events per transaction.
+/// The maximum number of events that the `file` source writes in one Kafka transaction.
 const EVENTS_MAX: usize = 5000;
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {

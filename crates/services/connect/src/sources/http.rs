@@ -74,7 +74,8 @@ async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
     }
 }
 
-/// The response body: the request's event counts, summed over all classes.
+/// Builds the JSON response to an ingest request: the request's event counts, summed over all event
+/// classes.
 fn told(tally: &EventCounts) -> Value {
     let mut all = keld_pipes::Counts::default();
     tally.values().for_each(|counts| all.add(*counts));

@@ -33,7 +33,8 @@ const KIND: Kind = Kind {
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// The HTTP path of OTLP log exports. `CALL` is the gRPC method.
+/// The HTTP path to which OTLP clients send log exports. The constant `CALL` is the gRPC
+/// equivalent.
 const PATH: &str = "/v1/logs";
 const CALL: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
@@ -87,7 +88,8 @@ fn with_status_body(mut response: Response, is_json: bool) -> Response {
     response
 }
 
-/// Writes the records of an export request, and returns how many went to the dead-letter topic.
+/// Writes the log records of an OTLP export request to topics, and returns how many went to the
+/// dead-letter topic.
 async fn export(
     guard: &RequestGuard,
     request: Request,

@@ -75,8 +75,10 @@ const BYTES_MAX: usize = 4 << 20;
 /// not start.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Bounds how long the control connection waits for a lock, and how long it holds one if the cluster stalls.
-/// The lock timeout exceeds the default `deadlock_timeout`, after which autovacuum gives way.
+/// The SQL that sets timeouts on the connection that manages PostgreSQL publications. They limit
+/// how long it waits for a lock, and how long it holds one if the Keld cluster stalls. The lock
+/// timeout exceeds the default `deadlock_timeout`, after which autovacuum releases a conflicting
+/// lock.
 const CONTROL_SETTINGS: &str =
     "SET lock_timeout = '1500ms'; SET idle_in_transaction_session_timeout = '5s'; SET jit = off";
 
@@ -94,7 +96,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
 /// A running `postgres` source.
 struct Session<'a> {
     config: PgConfig,
-    /// The connection for catalog queries and changes of publications.
+    /// The PostgreSQL connection for catalog queries and for altering publications.
     control: PgConnection,
     checkpoint: Checkpoint<'a>,
     slot: Slot,
@@ -191,7 +193,8 @@ impl<'a> Session<'a> {
         self.checkpoint.save().await
     }
 
-    /// Reads the tables that need a snapshot. Returns false if the next attempt should wait.
+    /// Writes the existing rows of the PostgreSQL tables that still need a snapshot to topics.
+    /// Returns false if the caller should back off before it tries again.
     async fn pending_snapshot(&mut self) -> Result<bool, String> {
         let env = &self.checkpoint.ctx.place.env;
         let exported = SlotSnapshot::temporary(env, &self.config).await;

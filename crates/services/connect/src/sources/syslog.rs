@@ -44,11 +44,12 @@ const DATAGRAM_BYTES_MAX: usize = 65_536;
 /// The size of a connection's read buffer.
 const READ_BYTES: usize = 64 * 1024;
 
-/// The maximum number of datagrams per write. `WRITES_MAX` such writes may be in flight.
+/// The maximum number of syslog UDP datagrams that are produced to topics in one write. Up to
+/// `WRITES_MAX` such writes may be in flight.
 const DATAGRAMS_MAX: usize = 500;
 const WRITES_MAX: usize = 8;
 
-/// The backoff after a failed write or accept.
+/// The backoff after the syslog source fails to produce messages or to accept a connection.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The TLS handshake timeout.
@@ -110,7 +111,8 @@ fn run(ctx: SourceContext) -> SourceFuture {
     })
 }
 
-/// Writes messages, retrying until that succeeds, because the client will not resend them.
+/// Produces syslog messages to topics. It retries until that succeeds, because a syslog client will
+/// not resend them.
 async fn write(ctx: &SourceContext, items: Vec<Item>) {
     // Events that may be shed do not fail the write, so only events that must be kept cause a
     // retry.

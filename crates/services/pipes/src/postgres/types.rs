@@ -24,12 +24,13 @@ const TIMESTAMP_WITH_ZONE: u32 = 1184;
 const INTERVAL: u32 = 1186;
 const JSONB: u32 = 3802;
 
-/// Types from this OID on are not built in, and may be domains.
+/// The lowest OID of a PostgreSQL type that is not built in, and may therefore be a domain.
 const FIRST_CUSTOM: u32 = 10_000;
 
 const DAY_US: i64 = 86_400_000_000;
 
-/// Debezium's numbers for the infinite values of `timestamp`, in any unit.
+/// The two infinite values of PostgreSQL's `timestamp`, each with the number that Debezium encodes
+/// it as in any time unit.
 const INFINITIES: [(&str, i64); 2] =
     [("infinity", 9_223_372_036_825_200_000), ("-infinity", -9_223_372_036_832_400_000)];
 
@@ -76,8 +77,8 @@ impl Type {
         }))
     }
 
-    /// Converts PostgreSQL's text format to JSON. Returns `None` if the text should be used as a
-    /// string.
+    /// Converts a value of this type from PostgreSQL's text format to JSON. Returns `None` if the
+    /// caller should use the text unchanged as a JSON string.
     pub(crate) fn value(self, text: &str) -> Option<Value> {
         let count = |text: &str| Some(parse_us(text)?.div_euclid(self.unit_us()).into());
         match self.id {
@@ -136,8 +137,8 @@ impl Type {
         Some(items.into())
     }
 
-    /// Converts Debezium's encoding to JSON that PostgreSQL accepts. Returns `None` if no
-    /// conversion applies.
+    /// Converts a value of this column type from Debezium's encoding to JSON that PostgreSQL
+    /// accepts as input. Returns `None` if no conversion applies.
     pub(crate) fn cell(self, value: &Value) -> Option<Value> {
         let moment = || time::civil_of_us(value.as_i64()?.checked_mul(self.unit_us())?);
         match self.id {
@@ -170,7 +171,8 @@ fn parse_us(text: &str) -> Option<i64> {
     Some(time::us_of_text(&format!("{shifted:04}-{rest}"))? - 12 * CYCLE_US)
 }
 
-/// Formats a date and the text that follows it, with ` BC` for the years before 1.
+/// Formats the date of `moment` followed by the text `time`, as PostgreSQL does. Appends ` BC` for
+/// years before 1.
 fn format_moment(moment: DateTime, time: &str) -> String {
     let (year, era) =
         if moment.year() > 0 { (moment.year(), "") } else { (1 - moment.year(), " BC") };

@@ -13,11 +13,12 @@ pub(super) type Fields = Map<String, Value>;
 /// The placeholder for an unchanged TOAST value in a `bytea` column: [`UNCHANGED`] in base64.
 const UNCHANGED_BYTES: &str = "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==";
 
-/// The maximum size of a binary decimal that is decoded, which takes quadratic time. It holds the 1,000
-/// digits that a `numeric` column can declare.
+/// The maximum size in bytes of a binary-encoded decimal that the sink decodes, because decoding
+/// takes quadratic time. It is enough for the 1,000 digits that a PostgreSQL `numeric` column can
+/// declare.
 const DECIMAL_BYTES_MAX: usize = 512;
 
-/// A record's effect on its table.
+/// The change that one Kafka record makes to the target PostgreSQL table.
 pub(super) enum Operation {
     Upsert(Fields),
     /// Deletes a row. Holds the columns of the old row that the record contains.
@@ -47,7 +48,8 @@ pub(super) fn operation(item: &Item) -> Result<Operation, String> {
     }
 }
 
-/// A record key as JSON. Text that is not JSON becomes a string, and binary data `None`.
+/// Parses a record key as JSON. Text that is not JSON becomes a JSON string. Returns `None` for
+/// binary data.
 pub(super) fn key(bytes: &[u8]) -> Option<Value> {
     let text = std::str::from_utf8(bytes).ok()?;
     Some(text.parse().map_or_else(|_| text.into(), without_schema))
@@ -75,7 +77,8 @@ fn without_schema(mut value: Value) -> Value {
     payload
 }
 
-/// Replaces binary decimals by their digits. The JSON parser bounds the depth.
+/// Replaces each binary-encoded Kafka Connect decimal in `value` by its decimal digits, using
+/// `schema` to find them. The JSON parser's depth limit bounds the recursion.
 fn decode_decimals(schema: &Value, value: &mut Value) {
     let digits = match schema["name"].as_str() {
         Some("org.apache.kafka.connect.data.Decimal") => {
@@ -99,7 +102,8 @@ fn decode_decimals(schema: &Value, value: &mut Value) {
     }
 }
 
-/// Formats a big-endian two's complement integer in base64, divided by 10 to the power of `scale`.
+/// Formats a Kafka Connect decimal as text. `unscaled` is a Base64-encoded big-endian two's
+/// complement integer, which is divided by 10 to the power of `scale`.
 fn decimal(unscaled: &Value, scale: Option<i64>) -> Option<String> {
     let bytes = base64::decode(unscaled.as_str()?).filter(|it| it.len() <= DECIMAL_BYTES_MAX)?;
     let is_negative = *bytes.first()? >= 0x80;

@@ -13,11 +13,13 @@ use crate::subject::Subject;
 use keld_schemas::{Direction, Level, Schema, check};
 use std::collections::BTreeSet;
 
-/// The metadata property that lists, separated by commas, the field names that must stay unused.
+/// The name of the schema metadata property that lists reserved field names, separated by commas. A
+/// schema must not use those names.
 const RESERVED_PROPERTY: &str = "confluent:reserved";
 
 impl RequestContext<'_> {
-    /// Describes why `schema` may not follow the `earlier` versions, given oldest first.
+    /// Returns one message for each way in which `schema` is incompatible with the subject's
+    /// `earlier` versions, which are given oldest first.
     pub(super) fn incompatibilities(
         &self,
         schema: &Schema,
@@ -54,7 +56,8 @@ impl RequestContext<'_> {
         problems
     }
 
-    /// Checks the request's schema against one version, or against those that a registration would.
+    /// Checks the request's schema for compatibility with `version` of the subject. If `version` is
+    /// `None`, it checks against the same versions as a registration would.
     pub(super) fn check(
         &self,
         subject: &Subject,
@@ -103,7 +106,8 @@ impl RequestContext<'_> {
     }
 }
 
-/// The checks of `validateFields`: reserved names stay reserved, and no field has one.
+/// Returns the violations that the config `validateFields` detects. A field name that the latest
+/// version reserves must stay reserved, and no top-level field may have a reserved name.
 fn reserved_field_problems(
     schema: &Schema,
     content: &Content,

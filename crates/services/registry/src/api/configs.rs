@@ -17,7 +17,8 @@ use serde_json::Value;
 /// The compatibility level if none is configured.
 const DEFAULT_LEVEL: Level = Level::Backward;
 
-/// The name of the compatibility level in stored configs and in responses to `GET` and `DELETE`.
+/// The name of the JSON field that holds the compatibility level in stored configs and in responses
+/// to `GET` and `DELETE`.
 const LEVEL: &str = "compatibilityLevel";
 
 /// The settings that apply to a subject.
@@ -27,8 +28,8 @@ pub(super) struct EffectiveConfig {
     pub(super) normalize: bool,
     pub(super) validates_fields: bool,
     pub(super) validates_new_schemas: bool,
-    /// `compatibilityGroup`: only versions with the same value of this metadata property are
-    /// compared.
+    /// The config `compatibilityGroup`, which names a metadata property. Compatibility is checked
+    /// only between schema versions that have the same value of that property.
     group: Option<String>,
     defaults: Contract,
     overrides: Contract,
@@ -39,8 +40,8 @@ impl EffectiveConfig {
         Self::from_fields(&merged(state, subject))
     }
 
-    /// Returns the config for importing a schema, which stores it as it is, without checks or
-    /// defaults.
+    /// Returns the config that applies in `IMPORT` mode, in which a schema is stored unchanged,
+    /// without checks or defaults.
     pub(super) fn for_import() -> Self {
         Self {
             level: Level::None,
@@ -49,8 +50,8 @@ impl EffectiveConfig {
         }
     }
 
-    /// Builds the effective config from the JSON fields of a stored one. Fields of the wrong type
-    /// count as absent, because other registries write configs too.
+    /// Builds the effective config from the JSON fields of a stored config. Fields of the wrong
+    /// type count as absent, because other Schema Registry implementations may have written them.
     fn from_fields(fields: &Object) -> Self {
         let text = |name: &str| fields.get(name).and_then(Value::as_str);
         let flag = |name: &str| fields.get(name).and_then(Value::as_bool);
@@ -71,8 +72,8 @@ impl EffectiveConfig {
         }
     }
 
-    /// Keeps the versions that have the same value as `content` in the metadata property named by
-    /// the `compatibilityGroup` config.
+    /// Keeps only the schema versions in the same compatibility group as `content`. The config
+    /// `compatibilityGroup` names the metadata property whose value defines the group.
     pub(super) fn group_of<'a>(
         &self,
         content: &Content,
@@ -87,7 +88,8 @@ impl EffectiveConfig {
         versions
     }
 
-    /// Merges metadata and rules with the configured defaults and overrides.
+    /// Merges a schema's own metadata and rules, `own`, with the defaults and overrides in this
+    /// config.
     pub(super) fn with_defaults(&self, own: Contract) -> Contract {
         self.defaults.clone().merged(own).merged(self.overrides.clone())
     }

@@ -5,8 +5,8 @@
 use crate::schema_contents::Content;
 use serde_json::{Map, Value};
 
-/// The metadata property that holds a version's own number. It makes versions with equal schemas
-/// distinct.
+/// The name of the schema metadata property that holds the schema's version number. It makes two
+/// versions distinct even if their schema texts are equal.
 const VERSION_PROPERTY: &str = "confluent:version";
 
 /// A schema's metadata and rule set.
@@ -63,8 +63,8 @@ impl Contract {
         })
     }
 
-    /// Returns a form for comparison: without `confluent:version`, and without the empty values and
-    /// defaults that only some clients send.
+    /// Returns a copy of this data contract that is normalized for comparison. It omits
+    /// `confluent:version`, and the empty values and defaults that only some clients send.
     pub(super) fn comparable(&self) -> Self {
         let is_empty = |value: &Value| {
             value.is_null()

@@ -14,8 +14,8 @@ impl RequestContext<'_> {
         self.state.versions(subject).ok_or_else(|| RegistryError::no_subject(subject))
     }
 
-    /// Fails if one of the `versions` to delete is referenced by another schema version for which
-    /// `is_kept` returns true.
+    /// Fails if one of the `versions` to delete is referenced by a schema version that will remain.
+    /// `is_kept` says whether a referring version remains.
     pub(super) fn check_referrers(
         &self,
         subject: &Subject,
@@ -36,8 +36,8 @@ impl RequestContext<'_> {
         Ok(())
     }
 
-    /// Rejects the deletion of a referenced version. References from versions deleted with it are
-    /// ignored.
+    /// Fails if a schema version to delete is referenced by another schema. References from
+    /// versions that are deleted in the same request are ignored.
     fn check_unreferenced(
         &self,
         subject: &Subject,
@@ -158,7 +158,7 @@ impl RequestContext<'_> {
         records
     }
 
-    /// The records that permanently delete versions.
+    /// Returns the `_schemas` records that permanently delete the versions `numbers` of `subject`.
     pub(super) fn tombstones(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
         let key = subject.key();
         let mut records = Vec::new();

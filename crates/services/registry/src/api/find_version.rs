@@ -21,7 +21,7 @@ use serde_json::Value;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-/// A version with its number.
+/// A schema version of a subject, paired with its version number.
 pub(super) type NumberedVersion<'a> = (i32, &'a Version);
 
 /// A schema to register, look up or check.
@@ -40,24 +40,29 @@ pub(super) struct SchemaRequest {
     pub(super) version: VersionRequest,
     /// Tags to add to or remove from the schema text.
     pub(super) tags: Vec<TagChange>,
-    /// `propagateSchemaTags`: whether to copy the tags of the latest version.
+    /// The request option `propagateSchemaTags`: whether the new schema inherits the tags of the
+    /// subject's latest version.
     pub(super) propagates_tags: bool,
 }
 
-/// The version number that a registration asks for.
+/// Which version of the subject a schema registration asks for: any, the latest, or a specific
+/// number.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum VersionRequest {
-    /// Reuse any existing version that has the schema, or else register a new one.
+    /// The registration returns any existing version of the subject that has the same schema. If
+    /// there is none, it creates a new version.
     Any,
-    /// Reuse the latest version if it has the schema, or else register a new one.
+    /// The registration returns the subject's latest version if that has the same schema. If not,
+    /// it creates a new version.
     Latest,
     Number(i32),
 }
 
-/// The schema of a request, parsed as leniently as a stored one.
+/// The parsed schema of a request. It has passed only the lenient checks that apply to stored
+/// schemas, not the stricter ones for new schemas.
 pub(super) struct ParsedRequest {
     pub(super) schema: Schema,
-    /// The text and references to store, without metadata and rules.
+    /// The schema text and references to store, without the schema's metadata and rules.
     pub(super) content: Content,
     pub(super) is_normalized: bool,
     resolved: Resolved,
@@ -83,7 +88,8 @@ impl SchemaRequest {
 }
 
 impl ParsedRequest {
-    /// Applies the stricter checks for new schemas, unless `validateNewSchemas` is off.
+    /// Validates a new schema more strictly than stored schemas are validated, unless the config
+    /// `validateNewSchemas` is off.
     pub(super) fn validate(
         &self,
         request: &SchemaRequest,
@@ -124,7 +130,8 @@ impl RequestContext<'_> {
         })
     }
 
-    /// Parses the request's schema. An import is stored as it is, and may refer to deleted versions.
+    /// Parses the schema in a request. With `is_import` (the `IMPORT` mode), the schema is stored
+    /// unchanged and may reference deleted versions.
     pub(super) fn parse_request(
         &self,
         request: &SchemaRequest,

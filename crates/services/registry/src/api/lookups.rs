@@ -48,7 +48,8 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::read(page.collect::<Vec<_>>()))
     }
 
-    /// The aliases of each subject.
+    /// Returns, for each subject that has aliases, the names of the subjects that are configured as
+    /// its aliases.
     fn aliases(&self) -> BTreeMap<String, Vec<String>> {
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (name, config) in self.state.configs() {
@@ -110,8 +111,9 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::read(self.page(names, usize::MAX)?))
     }
 
-    /// Looks up a schema ID in the schema context named by the `subject` parameter or the path. If
-    /// neither names one, it searches all contexts, first those in which that subject uses the ID.
+    /// Looks up the schema with ID `id`, in the schema context that the `subject` query parameter
+    /// or the request path names. If neither names a context, it searches all contexts, starting
+    /// with those in which the given subject uses the ID.
     fn content_of(&self, id: &str) -> Result<(&str, i32, &Content), RegistryError> {
         let number: i32 = id.parse().map_err(|_| RegistryError::no_schema(id))?;
         let (named, name) = split(self.text("subject").unwrap_or_default());
@@ -153,7 +155,8 @@ impl RequestContext<'_> {
         self.with_query_options(response, content, context)
     }
 
-    /// The response for one version, in the format that the query requests.
+    /// Builds the API response for one schema version, in the format that the query parameters
+    /// request.
     pub(super) fn version_response(
         &self,
         subject: &Subject,
@@ -167,7 +170,8 @@ impl RequestContext<'_> {
         )
     }
 
-    /// Applies the `format`, `referenceFormat` and `findTags` query parameters.
+    /// Adjusts a schema response according to the `format`, `referenceFormat` and `findTags` query
+    /// parameters.
     fn with_query_options(
         &self,
         mut response: SchemaResponse,
@@ -220,7 +224,8 @@ impl RequestContext<'_> {
         }
     }
 
-    /// The subjects and versions that use an ID. The `subject` parameter only selects the context.
+    /// Returns the subjects and versions that use the schema ID `id`. The `subject` query parameter
+    /// selects only the schema context, and does not filter the result.
     fn versions_using(&self, id: &str) -> Result<Vec<SubjectVersion<'_>>, RegistryError> {
         let (context, id, _) = self.content_of(id)?;
         let users = self.state.holders(context, id).into_iter().filter(|(name, number)| {
@@ -265,7 +270,8 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::read(self.ids_by_context(guid)?))
     }
 
-    /// Finds a subject and its versions. An unqualified subject is searched for in all contexts.
+    /// Finds a subject and its versions. A subject name without a schema context prefix is searched
+    /// for in all contexts.
     pub(super) fn find(
         &self,
         subject: &Subject,
@@ -295,7 +301,7 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::read(self.page(numbers.collect(), usize::MAX)?))
     }
 
-    /// A version by its number, `latest` or -1.
+    /// Finds a version of a subject by its number. `latest` and -1 select the latest version.
     pub(super) fn find_version(
         &self,
         subject: &Subject,
@@ -351,7 +357,8 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::read(self.page(ids, usize::MAX)?))
     }
 
-    /// The latest version whose metadata has all the properties in the query.
+    /// Returns the subject's latest version whose metadata has all the properties that the query
+    /// parameters list.
     pub(super) fn version_by_metadata(
         &self,
         subject: &Subject,
@@ -371,7 +378,8 @@ impl RequestContext<'_> {
     }
 }
 
-/// Parses a version number. `None` means the latest.
+/// Parses a schema version number from a request. Returns `None` if the text asks for the latest
+/// version.
 pub(super) fn version_number(text: &str) -> Result<Option<i32>, RegistryError> {
     if matches!(text, "latest" | "-1") {
         return Ok(None);

@@ -25,7 +25,8 @@ impl Mode<'_> {
 }
 
 impl RequestContext<'_> {
-    /// The mode of the first scope that has one: the subject, its context, the global context.
+    /// Returns the registry mode, such as `READWRITE`, that applies to `subject`. The subject's own
+    /// mode comes first, then that of its schema context, then that of the global context.
     pub(super) fn mode_of(&self, subject: &Subject) -> Mode<'_> {
         State::scopes(subject)
             .iter()
@@ -42,7 +43,8 @@ impl RequestContext<'_> {
         }
     }
 
-    /// Checks that the mode allows a new version, with or without an ID from the client.
+    /// Checks that the subject's registry mode allows registering a new version. The result depends
+    /// on whether the client supplied the schema ID.
     pub(super) fn check_may_register(
         &self,
         subject: &Subject,
@@ -104,8 +106,9 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::write(records, ModeResponse { mode: Some(&mode) }))
     }
 
-    /// The records that permanently delete the soft-deleted versions in `scope`, whose IDs imported
-    /// schemas may need. Fails if a version is not deleted.
+    /// Returns the `_schemas` records that permanently delete all soft-deleted versions in `scope`,
+    /// which frees their schema IDs for an import. Fails if `scope` has a version that is not
+    /// deleted.
     fn clear_for_import(&self, scope: &Subject) -> Result<Vec<Record>, RegistryError> {
         let mut records = Vec::new();
         for (name, versions) in self.state.subjects().filter(|(name, _)| scope.contains(name)) {

@@ -14,8 +14,8 @@ const REFERENCES_MAX: usize = 1000;
 pub(super) type Resolved = Vec<(String, String)>;
 
 impl RequestContext<'_> {
-    /// Resolves references to their texts. A reference to the latest version is pinned to its
-    /// current number.
+    /// Resolves a schema's references to the texts of the referenced schemas. A reference to the
+    /// latest version is pinned to that version's current number.
     pub(super) fn resolve(
         &self,
         references: &[Reference],

@@ -38,7 +38,8 @@ impl RequestContext<'_> {
         self.register_request(subject, &request, inherited)
     }
 
-    /// Registers a version again with changed tags, metadata or rules.
+    /// Registers the schema of an existing version again, with the tags, metadata or rules that the
+    /// request changes.
     pub(super) fn tag(
         &self,
         subject: &Subject,
@@ -76,7 +77,8 @@ impl RequestContext<'_> {
         self.register_request(&subject, &request, Contract::default())
     }
 
-    /// Registers a schema. A new version takes the parts of `inherited` that the request lacks.
+    /// Registers a schema under `subject`. If the request has no metadata or no rule set, a new
+    /// version takes it from `inherited`.
     fn register_request(
         &self,
         subject: &Subject,
@@ -193,7 +195,9 @@ impl RequestContext<'_> {
         Ok(response)
     }
 
-    /// The records for a new version, including a context record and tombstones where needed.
+    /// Returns the `_schemas` records that store a new version. They also declare the schema
+    /// context if it is new, and remove unreferenced soft-deleted versions of the subject that have
+    /// the same schema ID.
     fn records(&self, subject: &Subject, number: i32, version: &Version) -> Vec<Record> {
         let mut records = Vec::new();
         let context = subject.context();
@@ -212,7 +216,8 @@ impl RequestContext<'_> {
         records
     }
 
-    /// The ID for a schema: the requested one, its existing one, or the context's next one.
+    /// Chooses the ID for a schema that is being registered: the ID that the client requested, the
+    /// ID that the schema already has, or the next free ID in its schema context.
     fn id_for(
         &self,
         subject: &Subject,

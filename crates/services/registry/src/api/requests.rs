@@ -8,10 +8,11 @@ use serde_json::{Map, Value};
 /// A JSON object that is stored as the client sent it.
 pub(super) type Object = Map<String, Value>;
 
-/// A field of an update: `None` keeps the value, and `Some(None)`, sent as `null`, removes it.
+/// One field of a config update request. `None` means that the field is absent and keeps its value.
+/// `Some(None)` means that it is `null`, which removes the value.
 type Update<T> = Option<Option<T>>;
 
-/// The body of a registration, lookup or compatibility check.
+/// The request body for registering a schema, looking it up or checking its compatibility.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaBody {
@@ -40,7 +41,7 @@ pub(super) struct TagsBody {
     pub(super) rules_to_remove: Option<Vec<String>>,
 }
 
-/// The tags of a record or field, in requests and responses.
+/// The tags on one record type or field of a schema, as they appear in API requests and responses.
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaTags {

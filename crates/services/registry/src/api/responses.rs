@@ -7,7 +7,8 @@ use crate::subject::Subject;
 use serde::Serialize;
 use serde_json::Value;
 
-/// A schema in an API response, with the details of its subject version that the endpoint knows.
+/// A schema in an API response, together with those details of its subject and version that the
+/// endpoint returns.
 #[derive(Serialize, Default)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaResponse {

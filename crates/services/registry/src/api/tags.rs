@@ -6,7 +6,7 @@ use crate::error::RegistryError;
 use crate::schema_contents::Content;
 use keld_schemas::{Schema, TagChange, Tagged};
 
-/// Converts the tags that a request adds and removes.
+/// Converts a request's lists of schema tags to add and to remove into one list of tag changes.
 pub(super) fn tag_changes(
     added: Option<Vec<SchemaTags>>,
     removed: Option<Vec<SchemaTags>>,
@@ -20,7 +20,8 @@ pub(super) fn tag_changes(
     changes.collect()
 }
 
-/// Applies tag changes to a schema. Fails if a path does not exist.
+/// Adds and removes tags in a schema. Fails if a change names a record type or field that the
+/// schema does not have.
 pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<(), RegistryError> {
     if changes.is_empty() {
         return Ok(());
@@ -34,7 +35,8 @@ pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<
 }
 
 impl RequestContext<'_> {
-    /// The records and fields that have one of the tags in `findTags`. `*` and `true` select all.
+    /// Returns the schema's record types and fields that have one of the tags in the `findTags`
+    /// query parameter. The values `*` and `true` match every tag.
     pub(super) fn found_tags(
         &self,
         content: &Content,

@@ -11,7 +11,8 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Handles a request and appends its records.
+    /// Handles a Schema Registry request, and appends the resulting records to the simulated
+    /// `_schemas` log.
     pub(crate) fn call(&mut self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
         let about = ServerInfo { cluster_id: "cluster".to_owned(), version: "1".to_owned() };
         let plan = handle(&self.state, call, &about)?;
@@ -36,7 +37,8 @@ impl World {
         }
     }
 
-    /// The fully compacted log: the last record of each key, without tombstones.
+    /// Returns a copy whose simulated `_schemas` log is fully compacted: it has the last record of
+    /// each key, and no tombstones.
     pub(crate) fn compacted(&self) -> Self {
         let mut last = BTreeMap::new();
         for (offset, (key, _)) in &self.log {

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 const SUBJECTS: [&str; 3] = ["a", "b", ":.dev:a"];
 const SCHEMAS: [&str; 4] = ["int", "long", "string", "bytes"];
 
-/// Runs one request, selected by kind, subject and argument.
+/// Runs one generated Schema Registry request against `world`. The three numbers select the kind of
+/// request, its subject and its argument.
 fn step(world: &mut World, (kind, subject, detail): (u8, usize, usize)) -> Option<Value> {
     let subject = SUBJECTS[subject % SUBJECTS.len()];
     let version = detail % 3 + 1;

@@ -6,18 +6,18 @@ use crate::node_identity::Roles;
 /// The configuration of one node.
 #[derive(Clone, Debug)]
 pub struct NodePlan {
-    /// The broker implementation.
+    /// The implementation that the node runs: Keld or Apache Kafka.
     pub broker: Broker,
-    /// The node's roles.
+    /// Whether the node is a broker, a controller or both.
     pub roles: Roles,
     /// Lines of `server.properties` for this node only.
     pub properties: Vec<(String, String)>,
-    /// Puts the node's data on a small volume.
+    /// If set, the node's data is on a size-limited volume, so that a test can fill the disk.
     pub small_disk: Option<SmallDisk>,
 }
 
 impl NodePlan {
-    /// A node without overrides.
+    /// Creates the configuration of a test node with default properties and a normal disk.
     pub fn new(broker: Broker, roles: Roles) -> Self {
         Self { broker, roles, properties: Vec::new(), small_disk: None }
     }
@@ -53,7 +53,8 @@ impl ClusterPlan {
         Self { nodes, properties, is_dynamic: false, is_on_switch: false }
     }
 
-    /// `count` Keld nodes, each with both roles.
+    /// Returns the configuration of a cluster of `count` Keld nodes, each both broker and
+    /// controller.
     pub fn keld(count: usize) -> Self {
         Self::new(vec![NodePlan::new(Broker::Keld, Roles::Both); count])
     }
@@ -82,7 +83,7 @@ impl ClusterPlan {
         self
     }
 
-    /// Puts the data of a node on a small volume.
+    /// Puts the data of node `id` on a size-limited volume, so that a test can fill the disk.
     #[must_use]
     pub fn with_small_disk(mut self, id: i32, disk: SmallDisk) -> Self {
         let index = usize::try_from(id - 1).unwrap_or(usize::MAX);

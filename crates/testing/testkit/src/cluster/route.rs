@@ -20,7 +20,8 @@ pub(super) enum Route {
 }
 
 impl Route {
-    /// Creates the route for a node that has not started yet.
+    /// Creates the network path to a test node that has not started yet: a network namespace if
+    /// there is a `switch`, or else TCP proxies.
     pub(super) fn new(network: &Network, switch: Option<&mut Switch>, id: i32) -> Result<Self> {
         match switch {
             Some(switch) => Ok(Self::Wire(switch.attach(id)?)),

@@ -11,7 +11,8 @@ fn received(offset: i64, value: &str) -> Received {
     Received { partition: 0, offset, value: value.to_owned() }
 }
 
-/// Two alternating producers with four records each. The last record of `b` is unacknowledged.
+/// Returns a test history without violations, in which two producers alternately send four records
+/// each. The last record of producer `b` is unacknowledged.
 fn good() -> History {
     let mut history = History::default();
     let mut records = Vec::new();

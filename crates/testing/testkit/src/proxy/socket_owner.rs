@@ -8,7 +8,8 @@ use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, 
 use std::fs;
 use std::path::Path;
 
-/// `SOCK_DIAG_BY_FAMILY`, the message type of both request and response.
+/// The Linux netlink message type `SOCK_DIAG_BY_FAMILY`, used by both the request and the response
+/// of a socket lookup.
 const OF_SOCKET: [u8; 2] = 20_u16.to_ne_bytes();
 
 /// The inode of the socket with local port `from` and remote port `to`, as text.

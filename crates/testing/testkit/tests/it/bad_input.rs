@@ -15,12 +15,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Starts Keld regardless of `KELD_TEST_BROKER`, because these errors are specific to Keld.
+/// Starts a Keld node even if `KELD_TEST_BROKER` selects Kafka, because the tests that use it check
+/// Keld-specific errors.
 fn keld(options: NodeOptions) -> TestNode {
     TestNode::started(Broker::Keld, options).unwrap_or_else(|error| panic!("start: {error:#}"))
 }
 
-/// Runs the binary, which must fail, and returns all its output.
+/// Runs `keld` with `arguments`, asserts that it fails, and returns all its output.
 fn refused(arguments: &[&str]) -> String {
     let binary = setup::keld_binary().unwrap_or_else(|error| panic!("{error:#}"));
     let mut child = Command::new(binary)
@@ -59,7 +60,8 @@ fn works(node: &TestNode) {
     assert_eq!(produce(&mut driver, &topic, 0, &numbered(2, "x")), [0, 1]);
 }
 
-/// Memory of a connection is bounded by the bytes it has sent, not by those it announces.
+/// Tests that a connection's memory use is bounded by the bytes that the client has sent, not by
+/// the lengths and counts that its requests announce.
 #[test]
 fn announced_lengths_and_counts_reserve_nothing() {
     let node = keld(NodeOptions::default());
@@ -262,7 +264,8 @@ fn a_full_disk_refuses_writes_until_there_is_space() {
     assert_eq!(offsets, acknowledged, "what was acknowledged, and nothing else");
 }
 
-/// Creates topics until one is in `full` and one is in another directory.
+/// Creates topics until one is stored in the log directory `full` and one in another log directory.
+/// Returns the names of those two.
 fn topics_by_directory(driver: &mut Driver, node: &TestNode, full: &Path) -> (String, String) {
     let (mut on_full, mut on_good) = (None, None);
     for _ in 0..20 {

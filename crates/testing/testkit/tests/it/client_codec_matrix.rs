@@ -45,7 +45,8 @@ fn every_client_reads_what_every_client_wrote_with_every_codec() {
     }
 }
 
-/// A record as `client` reports it. kafkajs omits headers with a null value.
+/// Returns `record` as the library `client` is expected to report it after consuming. kafkajs omits
+/// headers with a null value.
 fn as_read_by(client: Client, mut record: Value) -> Value {
     if client == Client::KafkaJs
         && let Some(headers) = record["headers"].as_array_mut()

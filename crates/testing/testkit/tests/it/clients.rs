@@ -38,7 +38,8 @@ suite! {
     rdkafka: Rdkafka,
 }
 
-/// Whether the client's library lacks `op`. All other operations must work.
+/// Whether the library `client` does not support the test command `op`. All other commands must
+/// work with it.
 fn lacks(client: Client, op: &str) -> bool {
     let missing: &[&str] = match client {
         Client::Java | Client::JavaOlder => &[],
@@ -91,7 +92,8 @@ fn topics(driver: &mut Driver) {
     });
 }
 
-/// Produces records of every shape with every codec, idempotent and not, and reads them back.
+/// Produces records with all kinds of keys, values and headers, using every compression codec, with
+/// and without idempotence. Then reads them back.
 fn codecs(client: Client, driver: &mut Driver) {
     let topic = unique("codecs");
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));

@@ -43,18 +43,20 @@ use std::time::Duration;
 /// Records per second per producer.
 const RATE: u32 = 400;
 
-/// Number of new records per partition that proves that writes are progressing.
+/// How many further acknowledged records per partition a test waits for as proof that writes are
+/// progressing.
 const MORE: u64 = 25;
 
-/// A lock on the test machine's CPUs. Ordinary cluster scenarios hold it for reading, and the CPU
-/// starvation scenario holds it exclusively, so that it runs alone.
+/// A lock on the test machine's CPUs. The test that deliberately overloads the CPUs holds it
+/// exclusively, so that it runs alone. All other cluster tests hold it for reading.
 static MACHINE: RwLock<()> = RwLock::new(());
 
 /// A read guard of the `MACHINE` lock, which keeps the CPU starvation scenario from running at the
 /// same time.
 type Share = RwLockReadGuard<'static, ()>;
 
-/// Waits until the CPU starvation scenario is not running.
+/// Waits until the test that overloads the CPUs is not running, and returns a guard that keeps it
+/// from starting.
 fn share() -> Share {
     MACHINE.read().unwrap_or_else(PoisonError::into_inner)
 }
@@ -68,8 +70,8 @@ struct Stage {
     reader: Reader,
     /// Whether produce failures are allowed.
     may_fail: bool,
-    /// Keeps the CPU starvation scenario from running at the same time. `None` in that scenario
-    /// itself, which holds the `MACHINE` lock exclusively.
+    /// A read guard of the `MACHINE` lock, which keeps the test that overloads the CPUs from
+    /// running at the same time. `None` in that test itself, which holds the lock exclusively.
     _share: Option<Share>,
 }
 
@@ -121,7 +123,8 @@ impl Stage {
         self
     }
 
-    /// Produces to additional partitions, and consumes all partitions.
+    /// Starts a producer for the additional partitions `further`, and replaces the test's consumer
+    /// with one that reads all partitions.
     #[track_caller]
     fn write_and_read(&mut self, further: &[i32]) {
         let (client, bootstrap) = (Client::ConfluentPython, self.cluster.bootstrap());
@@ -181,8 +184,8 @@ impl Stage {
     }
 
     /// Stops the producers, reads all records back and checks them against the acknowledged writes.
-    /// Returns the longest time without an acknowledgement, among the clients that refresh metadata
-    /// immediately.
+    /// Returns the longest gap between a producer's acknowledgements. Only client libraries that
+    /// refresh their metadata immediately count towards that gap.
     #[track_caller]
     fn finish(mut self) -> Silence {
         self.flows();
@@ -253,7 +256,8 @@ fn create(cluster: &TestCluster, topic: &str, replicas: &[Vec<i32>], configs: &[
     cluster.await_partitions("the topic is led", topic, |state| state.leader >= 0);
 }
 
-/// Adds partitions that the controller places, and waits for their leaders.
+/// Adds partitions to `topic`, lets the controller assign their replicas, and waits until they have
+/// leaders.
 #[track_caller]
 fn add_partitions(cluster: &TestCluster, topic: &str, count: i32) {
     let wanted = CreatePartitionsTopic {
@@ -277,7 +281,8 @@ fn add_partitions(cluster: &TestCluster, topic: &str, count: i32) {
     });
 }
 
-/// Starts a partition reassignment. `None` cancels the current one.
+/// Starts reassigning a partition to `replicas`. If `replicas` is `None`, cancels the partition's
+/// ongoing reassignment.
 #[track_caller]
 fn reassign(cluster: &TestCluster, topic: &str, partition: i32, replicas: Option<Vec<i32>>) {
     let partition =
@@ -332,7 +337,8 @@ fn tool(tools: &mut Tools, cluster: &TestCluster, main: &str, arguments: &[&str]
     output.stdout
 }
 
-/// Asserts that a condition holds for `time`. Used for faults that must outlast a timeout.
+/// Asserts that `is_so` keeps returning true for the duration `time`. Tests use it to keep a fault
+/// in place for longer than a timeout.
 #[track_caller]
 fn hold(what: &str, time: Duration, mut is_so: impl FnMut() -> bool) {
     let changed = try_within(time, || (!is_so()).then_some(()));

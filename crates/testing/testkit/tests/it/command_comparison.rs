@@ -35,7 +35,8 @@ impl<T, C> Step<T, C> {
         self
     }
 
-    /// The arguments with their placeholders replaced.
+    /// Splits the command line into arguments, and replaces each placeholder using the pairs of
+    /// placeholder and value in `own`.
     pub(crate) fn arguments(&self, own: &[(&str, &str)]) -> Vec<String> {
         let replaced = |word: &str| {
             own.iter().fold(word.to_owned(), |word, (name, value)| word.replace(name, value))
@@ -43,7 +44,8 @@ impl<T, C> Step<T, C> {
         self.line.split_whitespace().map(replaced).collect()
     }
 
-    /// Runs the command, repeating it if `until` is set.
+    /// Runs the command by calling `once`. If the field `until` is set, it repeats the command
+    /// until the output contains that text.
     pub(crate) fn run(&self, mut once: impl FnMut() -> ToolOutput) -> ToolOutput {
         let Some(wanted) = self.until else { return once() };
         eventually(&format!("{wanted} by {}", self.line), || {

@@ -21,7 +21,7 @@ impl Dice {
         (self.0 >> 33) % sides
     }
 
-    /// Text that compresses to about a half.
+    /// Generates `length` bytes of random text that compresses to about half its size.
     fn text(&mut self, length: usize) -> String {
         let letters = (0..length / 2).map(|_| char::from(b'a' + (self.roll(26) as u8)));
         let half: String = letters.collect();
@@ -122,7 +122,7 @@ fn wait_until_clean(node: &TestNode, topic: &str) -> i64 {
     })
 }
 
-/// Every record from the start to the one at `last`.
+/// Consumes partition 0 of `topic` from its start through offset `last`, and returns the records.
 fn read_all(driver: &mut Driver, topic: &str, last: i64) -> Vec<Value> {
     let name = unique("reader");
     let open = json!({

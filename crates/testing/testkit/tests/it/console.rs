@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use workflows::{handle_large_records, manage_links, page_records, republish, show_clients};
 
-/// The console's path behind a proxy.
+/// The URL path of the web console when it is served behind a reverse proxy.
 const PREFIXED: &str = "/some/where/console/";
 
 /// The HTTP address that a node logged at startup.
@@ -104,8 +104,8 @@ impl Visitor {
         self.act("miss", json!({ "text": text, "within": "#main" }));
     }
 
-    /// Takes wide and narrow screenshots in light and dark mode, and checks that the page is
-    /// readable.
+    /// Takes wide and narrow screenshots of the web console in light and dark mode, and checks that
+    /// the page is readable.
     #[track_caller]
     pub(crate) fn picture(&mut self, name: &str) {
         let folder = pictures();
@@ -121,7 +121,8 @@ impl Visitor {
         }
     }
 
-    /// Asserts that the page contacted no other host, had no errors and ran no injected markup.
+    /// Asserts that the web console's page contacted no other host, had no errors and executed no
+    /// injected markup.
     #[track_caller]
     pub(crate) fn is_content(&mut self) {
         assert_eq!(self.act("troubles", json!({})), json!([]));
@@ -150,7 +151,8 @@ fn unusual_records() -> String {
     lines.map(|line| format!("{line}\n")).concat()
 }
 
-/// Creates topics, groups and schemas so that every page has data.
+/// Creates topics, consumer groups and schemas, so that every page of the web console has data to
+/// show.
 fn fill(bootstrap: &str, registry: &str) {
     keld(bootstrap, &["topic", "create", "orders", "-p", "3"], "");
     keld(bootstrap, &["topic", "create", "strange", "decoded"], "");
@@ -307,7 +309,7 @@ fn every_page_shows_data_and_its_actions_work() {
     rejects_cross_site_requests(&http(&node));
 }
 
-/// The user's colour scheme overrides the system's.
+/// Tests that the colour theme that the user picks in the web console overrides the system's theme.
 fn choose_theme(visitor: &mut Visitor) {
     let ground = |visitor: &mut Visitor, dark: bool| {
         visitor.act("look", json!({ "width": 1280, "height": 800, "dark": dark }));
@@ -325,7 +327,8 @@ fn choose_theme(visitor: &mut Visitor) {
     }
 }
 
-/// Performs each action that changes the cluster, starting with keyboard navigation.
+/// Tests each action of the web console that changes the cluster, after first testing keyboard
+/// navigation.
 fn change_cluster(visitor: &mut Visitor, bootstrap: &str) {
     visitor.act("evaluate", json!({ "script": "document.activeElement.blur()" }));
     visitor.act("key", json!({ "key": "g" }));
@@ -443,7 +446,8 @@ fn change_cluster(visitor: &mut Visitor, bootstrap: &str) {
     assert!(!topics.contains("from-here"), "{topics}");
 }
 
-/// Redrives dead-letter records and ingests events through a pipe.
+/// Tests two actions of the web console: resending dead-letter records, and ingesting events
+/// through a pipe.
 fn redrive_and_run_pipe(visitor: &mut Visitor, bootstrap: &str) {
     visitor.go("letters");
     visitor.see("1");

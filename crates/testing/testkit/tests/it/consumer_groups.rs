@@ -17,7 +17,8 @@ use std::process::Command;
 const TOOL: [&str; 2] =
     ["org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "kafka-consumer-groups"];
 
-/// An event that a member logged.
+/// An event that a consumer group member logged during the test, such as handling a record or
+/// committing an offset.
 #[derive(Clone, Debug)]
 struct Note {
     at_us: i64,
@@ -27,7 +28,7 @@ struct Note {
     offset: i64,
 }
 
-/// One group and the topic that it reads.
+/// A consumer group under test, and the topic that it reads.
 struct Group {
     node: TestNode,
     topic: String,
@@ -56,7 +57,8 @@ impl Group {
         (Self { node, topic, name, dead: BTreeMap::new() }, writer)
     }
 
-    /// Adds a member. `how` holds extra arguments for the driver.
+    /// Adds the consumer `member` to the group. `how` holds extra arguments for the client test
+    /// program `driver`.
     fn join(&self, driver: &mut Driver, member: &str, how: Value) {
         let notes = self.node.directory().join(member);
         let mut given = json!({ "consumer": member, "group": self.name, "notes": notes });
@@ -125,7 +127,8 @@ impl Group {
         found.expect("the group is listed").group_type.to_string()
     }
 
-    /// Waits until the members reach the end of each partition, then checks their events.
+    /// Stops the producer and waits until the group's `members` have handled and committed every
+    /// record. Then checks the events that the members logged.
     fn check(&self, writer: Workload, members: &[&str]) {
         let mut history = History::default();
         let outcome = writer.finish(&mut history).expect("the writer ends");
@@ -191,7 +194,8 @@ impl Group {
         }
     }
 
-    /// Asserts that Kafka's tool and Keld's describe the group identically.
+    /// Asserts that Kafka's consumer group tool and Keld's equivalent describe the group
+    /// identically.
     fn is_shown_alike(&self) {
         let mut tools = Tools::start().unwrap_or_else(|error| panic!("start the tools: {error:#}"));
         let link = self.node.directory().join(TOOL[1]);

@@ -40,12 +40,13 @@ fn cases() -> u64 {
     std::env::var("KELD_FUZZ_CASES").map_or(1_000, |cases| cases.parse().expect("KELD_FUZZ_CASES"))
 }
 
-/// Case count for parsers that take milliseconds per case and would otherwise dominate a long run.
+/// Returns the reduced number of fuzz cases for slow parsers. They take milliseconds per case, and
+/// the full number would dominate a long run.
 fn dear_cases() -> u64 {
     cases().min(2_000)
 }
 
-/// The current case, printed if a parser panics.
+/// The fuzz input that is being parsed. It is printed if the parser panics.
 struct Case<'a> {
     what: &'a str,
     number: u64,
@@ -62,8 +63,8 @@ impl Drop for Case<'_> {
     }
 }
 
-/// Passes mutated samples to `read`, which returns whether it accepted the input. It must accept
-/// some inputs and reject others, or the samples are useless.
+/// Fuzzes the parser `read` with mutations of `samples`. `read` returns whether it accepted the
+/// input. It must accept some inputs and reject others, or else the samples are useless.
 fn fuzz(what: &str, samples: &[Vec<u8>], read: impl Fn(&[u8]) -> bool) {
     fuzz_times(cases(), what, samples, read);
 }
@@ -150,7 +151,7 @@ fn record_batches() {
     });
 }
 
-/// An account store with one user and one token.
+/// A credential store for fuzzing SASL authentication, with one user and one token.
 struct Known(ScramCredential);
 
 impl CredentialStore for Known {
@@ -261,7 +262,8 @@ const STORES: [&[u8]; 2] = [
     include_bytes!("../../../../runtime/security/src/pkcs12/truststore.p12"),
 ];
 
-/// Removes a keystore's optional trailing MAC, which would reject every mutation.
+/// Removes the optional MAC from the end of a keystore file. With the MAC, every fuzzed mutation
+/// would fail the integrity check.
 fn unsealed(store: &[u8]) -> Vec<u8> {
     const SEAL_BYTES: usize = 79;
     let mut bytes = store[..store.len() - SEAL_BYTES].to_vec();

@@ -134,7 +134,8 @@ pub(crate) fn until_same(
     }
 }
 
-/// The shell blocks of the migration guide's first section, in order.
+/// Returns the shell code blocks in the first section of the migration guide,
+/// `docs/operations/moving.md`, in order.
 fn manual() -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations/moving.md");
     let text = fs::read_to_string(path).expect("the manual");
@@ -310,8 +311,8 @@ fn end(driver: &mut Driver, topic: &str, partition: i32) -> i64 {
     driver.call("offset", at).as_i64().expect("an offset")
 }
 
-/// Tests that a cluster link reports problems at its source, and that an unrelated source topic
-/// never makes it truncate a mirror.
+/// Tests that a cluster link reports problems in its source cluster. Also tests that the link never
+/// truncates a mirror topic because the source has an unrelated topic.
 fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
     let names = [unique("expired"), unique("anew"), unique("taken")];
     let [expired, anew, taken] = &names;

@@ -50,7 +50,8 @@ struct World {
     was_killed: bool,
 }
 
-/// Migrates a node from `first` to the other implementation and back.
+/// Tests migrating a node from the implementation `first` (Kafka or Keld) to the other one and
+/// back.
 fn move_from(first: Broker, end: End) {
     let (first, second) = match first {
         Broker::Keld => (Broker::under_test(), Broker::Kafka),
@@ -171,8 +172,8 @@ fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Val
     (topic, sent)
 }
 
-/// Appends zeros to the active segment, as a busy Keld node leaves it, even if this disk was too
-/// slow to trigger zero-filling.
+/// Appends zeros to the topic's active log segment. A busy Keld node zero-fills its segments ahead
+/// of writes, but the test's disk may have been too slow to trigger that.
 fn end_in_zeros(node: &TestNode, topic: &str) {
     let files = fs::read_dir(node.log_dir().join(format!("{topic}-0"))).expect("the partition");
     let paths = files.map(|file| file.expect("a file").path());
@@ -182,7 +183,8 @@ fn end_in_zeros(node: &TestNode, topic: &str) {
     file.write_all(&vec![0; 256 << 10]).expect("writes");
 }
 
-/// Asserts that all state in `world` is intact.
+/// Asserts that the topics, configs, records and committed offsets in `world` have survived the
+/// migration.
 fn check(driver: &mut Driver, world: &World) {
     let cluster = driver.call("cluster", json!({}));
     assert_eq!(cluster["cluster_id"], keld_testkit::CLUSTER_ID);
@@ -218,7 +220,8 @@ fn check(driver: &mut Driver, world: &World) {
     assert!(groups.as_array().expect("groups").contains(&json!(world.group)), "{groups}");
 }
 
-/// Checks that new records continue at the old end offset and that other operations still work.
+/// Checks that a migrated node appends new records at the previous end offset, and that other
+/// operations still work.
 fn change(driver: &mut Driver, world: &mut World) {
     let more = records(Client::Java);
     let done = driver.call(
@@ -297,7 +300,8 @@ fn finalized(node: &TestNode, name: &str) -> i16 {
     found.map_or(0, |feature| feature.max_version_level)
 }
 
-/// A directory keeps its metadata version until the operator upgrades it.
+/// Tests that a data directory from an older Kafka release keeps its metadata version until the
+/// operator upgrades it.
 #[test]
 fn a_directory_of_an_older_kafka_stays_at_its_metadata_version_until_it_is_raised() {
     let node = TestNode::formatted(Broker::OlderKafka, NodeOptions::default())

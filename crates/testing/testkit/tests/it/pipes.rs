@@ -30,7 +30,8 @@ fn node(folder: &Path) -> TestNode {
     node_with(folder, &[])
 }
 
-/// Like [`node`], with more options.
+/// Starts a node like [`node`], whose pipes may use the files in `folder`, with the additional
+/// properties `others`.
 fn node_with(folder: &Path, others: &[(&str, &str)]) -> TestNode {
     let options = NodeOptions::default()
         .with("keld.pipes.enable", "true")
@@ -87,7 +88,8 @@ fn read(node: &TestNode, topic: &str, format: &str) -> Vec<String> {
     try_read(node, topic, format).unwrap_or_else(|error| panic!("{topic}: {error}"))
 }
 
-/// Like [`read`], for a topic that may not exist yet.
+/// Reads the committed records of a topic like [`read`], but returns an error if the read fails,
+/// for example because the topic does not exist yet.
 fn try_read(node: &TestNode, topic: &str, format: &str) -> Result<Vec<String>, String> {
     let kcat = setup::kcat().unwrap_or_else(|error| panic!("kcat: {error:#}"));
     // kcat can hang on a topic that is still being created.
@@ -115,7 +117,7 @@ fn try_read(node: &TestNode, topic: &str, format: &str) -> Result<Vec<String>, S
     Ok(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect())
 }
 
-/// Like [`read`], parsed as JSON.
+/// Reads the committed records of a topic like [`read`], and parses their values as JSON.
 #[track_caller]
 fn values(node: &TestNode, topic: &str) -> Vec<Value> {
     let lines = read(node, topic, "%s\n");

@@ -79,8 +79,8 @@ impl Quorum {
         quorum
     }
 
-    /// Starts a dynamic quorum of three voters, and formats the `further` controllers without a
-    /// voter list.
+    /// Starts a dynamic controller quorum of three voters. The additional controllers in `further`
+    /// are only formatted, without a voter list.
     fn dynamic(kinds: [Broker; 3], further: &[Broker]) -> Self {
         let all = [&kinds[..], further].concat();
         let mut quorum = Self::prepared(&all, "controller.quorum.bootstrap.servers", false);
@@ -132,7 +132,8 @@ impl Quorum {
         leader_of(&output).unwrap_or(0)
     }
 
-    /// Sets a cluster-wide broker default, which requires an active controller.
+    /// Sets the cluster-wide default of `log.retention.ms` to `value`, which requires an active
+    /// controller.
     #[track_caller]
     fn decide(&mut self, value: &str) {
         self.decide_all(&[&format!("log.retention.ms={value}")]);
@@ -166,13 +167,14 @@ impl Quorum {
         self.nodes[id - 1].start().unwrap_or_else(|error| panic!("start {id}: {error:#}"));
     }
 
-    /// Waits until every voter has the whole log.
+    /// Waits until every voter of the controller quorum has replicated the whole metadata log.
     #[track_caller]
     fn caught_up(&mut self) {
         self.have_caught_up(&[1, 2, 3]);
     }
 
-    /// Waits until these are the voters and each has the whole log.
+    /// Waits until the quorum's voters are exactly the nodes in `wanted`, and each has replicated
+    /// the whole metadata log.
     #[track_caller]
     fn have_caught_up(&mut self, wanted: &[usize]) {
         self.until(QUORUM, "describe --replication", |output| {
@@ -182,7 +184,7 @@ impl Quorum {
         });
     }
 
-    /// Starts a controller that is not a voter, and makes it one.
+    /// Starts controller `id`, which is not yet a voter, and adds it to the quorum's voters.
     #[track_caller]
     fn add(&mut self, id: usize) {
         self.start(id);
@@ -240,7 +242,8 @@ fn first_directory(id: usize) -> String {
     format!("{id}L6g3nShT-eMCtK--X86sw")
 }
 
-/// The ID and lag of each replica in the tool's output that is in one of `states`.
+/// Parses the `output` of Kafka's metadata quorum tool, and returns the ID and lag of each replica
+/// whose status is in `states`.
 fn replicas(output: &str, states: &[&str]) -> Vec<(usize, i64)> {
     let lines = output.lines().filter(|line| states.iter().any(|state| line.contains(state)));
     let replica = |line: &str| {
@@ -281,7 +284,8 @@ fn three_keld_controllers_outlive_their_leader() {
     quorum.caught_up();
 }
 
-/// Kills leaders until both Keld and Kafka have led, and commits a change in each epoch.
+/// Kills the quorum leader repeatedly until both a Keld and a Kafka controller have been the
+/// leader. Commits a metadata change in each epoch.
 fn each_kind_leads(quorum: &mut Quorum, kinds: [Broker; 3]) {
     let (mut keld_led, mut kafka_led) = (false, false);
     for round in 0..12 {

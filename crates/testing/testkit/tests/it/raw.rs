@@ -8,7 +8,8 @@ use keld_wire::messages::ProduceRequest;
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::{ApiKey, Records, Request, Response, encode_request, parse_response};
 
-/// A single-record idempotent batch. It uses the current time, because old producer state expires.
+/// Builds an idempotent producer's batch with one record. Its timestamp is the current time,
+/// because brokers expire producer state with old timestamps.
 pub(crate) fn idempotent_batch(producer: i64, sequence: i32) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None).producer(BatchProducer {
         id: ProducerId::new(producer),
@@ -41,7 +42,8 @@ pub(crate) fn ask(bootstrap: &str, request: &Request, version: i16) -> Response 
     parse_response(Bytes::from(answer), key, version).expect("decodes").1
 }
 
-/// Produces a batch to partition 0 with `acks=all`: error code and base offset.
+/// Produces a batch to partition 0 with `acks=all`, and returns the response's error code and base
+/// offset.
 pub(crate) fn produce(bootstrap: &str, topic: &str, records: Bytes) -> (i16, i64) {
     let request = ProduceRequest {
         acks: -1,

@@ -193,7 +193,8 @@ const SCHEMAS_MAX: usize = 10_000;
 const WRITERS: usize = 4;
 const KILLS: usize = 2;
 
-/// Registers schemas until there are enough and the last failover is done. Returns their IDs.
+/// Registers schemas until it has registered at least `SCHEMAS` and the test's last leader failover
+/// is over. Returns their IDs.
 fn register_all(
     registries: &[String],
     writer: usize,

@@ -18,7 +18,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A script's name and Kafka's main class for it.
+/// The name of one of Kafka's command-line scripts, and the Java main class that the script runs.
 struct Script(&'static str, &'static str);
 
 const TOPICS: Script = Script("kafka-topics", "org.apache.kafka.tools.TopicCommand");
@@ -80,9 +80,9 @@ enum Compare {
     /// Compares the exit status and both output streams, ignoring line order and indentation, which
     /// in Kafka depend on hash order.
     Entries,
-    /// Compares the exit status and the first lines of standard output and standard error. Later
-    /// lines hold help, a Java stack trace or Keld's hint. If Kafka prints only a Java exception,
-    /// Keld may omit the class name or print its hint.
+    /// Compares the exit status and only the first line of standard output and of standard error.
+    /// Later lines hold help text, a Java stack trace or a hint from Keld. If Kafka prints only a
+    /// Java exception, Keld may omit the class name or print its hint.
     Message,
     /// Like [`Message`](Self::Message), ignoring word order, because Kafka prints an unordered set.
     Words,
@@ -95,8 +95,9 @@ enum Compare {
 
 type Step = command_comparison::Step<&'static Script, Compare>;
 
-/// Builds a test step that runs `script` with the arguments `line`. In them, `{b}` is the broker's
-/// address, `{f}` a directory of files, and `{n}` a letter that tells Kafka's run from Keld's.
+/// Builds a test step that runs `script` with the arguments `line`. In `line`, `{b}` stands for the
+/// broker's address and `{f}` for a directory of files. `{n}` stands for a letter that differs
+/// between the runs of Kafka's script and Keld's.
 fn step(script: &'static Script, line: &str) -> Step {
     Step::new(script, line, Compare::All)
 }
@@ -371,7 +372,8 @@ fn share_groups() -> Vec<Step> {
     ]
 }
 
-/// Cluster admin tools. With one node, reassignments move no data.
+/// Returns the test commands for Kafka's cluster administration scripts. The test has one node, so
+/// reassignments move no data.
 fn cluster() -> Vec<Step> {
     let reassign = |rest: &str| step(&REASSIGN, &format!("--bootstrap-server {{b}} {rest}"));
     let elect = |rest: &str| step(&ELECTION, &format!("--bootstrap-server {{b}} {rest}"));
@@ -425,7 +427,8 @@ fn cluster() -> Vec<Step> {
     ]
 }
 
-/// Commands for one open transaction, `shown`, on partition 0 of the topic with that name.
+/// Returns the test commands that inspect one open transaction. Its transactional ID is `shown`,
+/// and it writes to partition 0 of the topic `shown`.
 fn transactions() -> Vec<Step> {
     let transactions =
         |rest: &str| step(&TRANSACTIONS, &format!("--bootstrap-server {{b}} {rest}"));
@@ -451,7 +454,7 @@ fn transactions() -> Vec<Step> {
     ]
 }
 
-/// Performance tools and bulk operations.
+/// Returns the test commands for Kafka's performance test scripts and for bulk operations.
 fn measuring() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let delete = |rest: &str| step(&DELETE_RECORDS, &format!("{b} {rest}"));
@@ -519,8 +522,8 @@ fn measuring() -> Vec<Step> {
     ]
 }
 
-/// The Streams reset tool, on committed offsets and internal topics like those of a Streams
-/// application.
+/// Returns the test commands for the Kafka Streams application reset tool. They use committed
+/// offsets and internal topics like those of a Streams application.
 fn streams() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let reset = |rest: &str| {
@@ -548,7 +551,7 @@ fn streams() -> Vec<Step> {
     ]
 }
 
-/// Kafka's or Keld's implementation of the scripts.
+/// An implementation of Kafka's command-line scripts that the test runs: Kafka's own or Keld's.
 enum Program {
     Kafka(Tools),
     /// Keld's implementation, run through the symlinks in this directory that are named after
@@ -832,7 +835,8 @@ fn the_scripts_say_what_kafkas_say() {
     assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));
 }
 
-/// Dumps every partition file that a node wrote, and files with every record type.
+/// Tests that Keld's log dump tool prints the same as Kafka's, for every partition file that a node
+/// wrote and for files with every record type.
 #[test]
 fn the_dump_of_every_file_is_kafkas() {
     let mut node = TestNode::started(Broker::under_test(), NodeOptions::default())
@@ -929,7 +933,8 @@ fn the_dump_of_every_file_is_kafkas() {
     }
 }
 
-/// The message schemas in the subdirectory `group`.
+/// Loads the Kafka message definitions in the directory `formats/wire/schemas/GROUP`, where `GROUP`
+/// is `group`.
 fn messages_of(group: &str) -> Vec<Message> {
     let schemas = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../formats/wire/schemas");
     let files = fs::read_dir(schemas.join(group)).expect("schemas");
@@ -939,7 +944,8 @@ fn messages_of(group: &str) -> Vec<Message> {
     paths.iter().map(|path| Message::parse(&text(path)).expect("a schema")).collect()
 }
 
-/// Records of coordinators, of every kind and version.
+/// Returns sample keys and values for every type and version of record that Kafka's coordinators
+/// store.
 pub(crate) fn coordinator_records() -> Vec<KeyAndValue> {
     keyed_records(&messages_of("coordinator_records"), |_| true)
 }
@@ -968,8 +974,8 @@ fn shells_agree(programs: &mut [Program; 2], node: &TestNode, folder: &Path) {
     }
 }
 
-/// Writes one log per decoder, with every record type and version. Returns each decoder's flag,
-/// file and record count.
+/// Writes one log file for each record decoder of the log dump tool, with every record type and
+/// version. Returns each decoder's command-line flag, file and record count.
 fn written(folder: &Path) -> Vec<(&'static str, PathBuf, usize)> {
     let read = messages_of;
     let logs = [

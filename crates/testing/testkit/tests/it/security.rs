@@ -42,7 +42,8 @@ fn writes_and_reads(driver: &mut Driver, bootstrap: &str, protection: &Value) {
     assert_eq!(found[2]["value"], records[2]["value"], "{protection}");
 }
 
-/// Writes a transaction over the driver's existing connections.
+/// Writes a transaction with the client test program `driver`, using the connections that it has
+/// already opened.
 fn transacts(driver: &mut Driver, place: &SecuredNode) {
     let (topic, id) = (unique("protected"), coordinated(&place.node));
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
@@ -54,8 +55,8 @@ fn transacts(driver: &mut Driver, place: &SecuredNode) {
     driver.call("end", json!({ "producer": id, "commit": true }));
 }
 
-/// Runs all clients in parallel against one node with all listeners, first with valid credentials
-/// and then with invalid ones.
+/// Tests all client libraries in parallel against one node that has a listener for every
+/// authentication method. They use valid credentials first, and then invalid ones.
 #[test]
 fn stock_clients_get_in_by_every_mechanism_and_not_without() {
     let place = SecuredNode::start();

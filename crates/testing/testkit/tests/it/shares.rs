@@ -29,7 +29,8 @@ fn members_of(node: &TestNode) -> Driver {
     }
 }
 
-/// A topic of one partition with numbered records, and a group that reads it from the start.
+/// Creates a single-partition topic with numbered records, and configures a share group to read it
+/// from the start. Returns the names of the topic and the group.
 fn queue(driver: &mut Driver, records: usize, configs: Value) -> (String, String) {
     let (topic, group) = (unique("queue"), unique("workers"));
     driver.call("create_topic", json!({ "topic": topic }));
@@ -48,7 +49,7 @@ fn produce(driver: &mut Driver, topic: &str, records: usize) {
     driver.call("produce", json!({ "topic": topic, "records": records }));
 }
 
-/// Adds a member that acknowledges records explicitly.
+/// Adds a share consumer named `consumer` to the share group. It acknowledges records explicitly.
 fn join(driver: &mut Driver, consumer: &str, (topic, group): &(String, String)) {
     let settings = json!({ "share.acknowledgement.mode": "explicit" });
     driver.call(
@@ -57,7 +58,7 @@ fn join(driver: &mut Driver, consumer: &str, (topic, group): &(String, String)) 
     );
 }
 
-/// The offsets and delivery counts of a member's next records.
+/// Polls `count` records with a share consumer, and returns the offset and delivery count of each.
 #[track_caller]
 fn poll(driver: &mut Driver, consumer: &str, count: usize) -> Vec<(i64, i64)> {
     let found =
@@ -75,7 +76,7 @@ fn say(driver: &mut Driver, consumer: &str, topic: &str, kind: &str, offsets: &[
     );
 }
 
-/// Commits the acknowledgements, and returns the failures by partition.
+/// Commits a share consumer's record acknowledgements, and returns the failures by partition.
 fn commit(driver: &mut Driver, consumer: &str) -> Value {
     driver.call("commit", json!({ "consumer": consumer }))
 }
@@ -161,7 +162,7 @@ fn what_a_member_does_not_finish_goes_to_another() {
     assert_eq!(found.keys().copied().collect::<Vec<_>>(), others);
 }
 
-/// Runs the binary and returns its output.
+/// Runs `keld` with the arguments `words`, and returns its output.
 #[track_caller]
 fn keld(words: &[&str]) -> String {
     let binary = setup::keld_binary().expect("the binary");

@@ -27,7 +27,8 @@ struct Application {
     /// The state directory of the application's processes.
     folder: tempfile::TempDir,
     group: String,
-    /// The expected count of each word, and the count that the application reported.
+    /// How often each word should have been counted. The field `counted` has the counts that the
+    /// application reported.
     expected: BTreeMap<String, usize>,
     counted: BTreeMap<String, usize>,
 }
@@ -104,8 +105,8 @@ impl Application {
         answer.groups.into_iter().next().ok_or_else(|| "no group".to_owned())
     }
 
-    /// Waits until `members` members share all tasks, with a standby replica of each state on
-    /// another member.
+    /// Waits until all stream tasks are spread over `members` group members, and each stateful task
+    /// has a standby replica on another member.
     fn is_shared_by(&self, members: usize) {
         eventually_within(&format!("{members} members share the tasks"), PATIENCE, || {
             let group = self.described()?;
@@ -127,7 +128,8 @@ impl Application {
         });
     }
 
-    /// The output lines of Kafka's tool and Keld's for the group.
+    /// Runs Kafka's and Keld's `kafka-streams-groups` with the arguments `what`, and returns the
+    /// output lines of each.
     fn told(&self, tools: &mut Tools, what: &str) -> [Vec<String>; 2] {
         let line = format!("--bootstrap-server {} {what}", self.cluster.bootstrap());
         let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();

@@ -19,7 +19,8 @@ pub(crate) fn node() -> TestNode {
     }
 }
 
-/// Starts a client driver connected to `bootstrap`. Panics on failure.
+/// Starts the test program that wraps the library `client`, connected to `bootstrap`. Panics on
+/// failure.
 #[track_caller]
 pub(crate) fn start(client: Client, bootstrap: &str) -> Driver {
     match client.start(bootstrap) {
@@ -28,12 +29,13 @@ pub(crate) fn start(client: Client, bootstrap: &str) -> Driver {
     }
 }
 
-/// A past time, in milliseconds since the epoch, on which tests base record timestamps that brokers
-/// accept.
+/// The base timestamp of test records, in milliseconds since the epoch. It is in the past, so that
+/// brokers accept it.
 pub(crate) const TIMESTAMP: i64 = 1_700_000_000_000;
 
-/// Records with every shape that a client can send: keys and values absent, empty, binary, text,
-/// compressible; headers absent, several, empty, null; timestamps of their own.
+/// Returns test records that cover everything that `client` can send. Keys and values are absent,
+/// empty, binary, text or compressible. Headers are absent, multiple, empty or null. The records
+/// have explicit timestamps.
 pub(crate) fn records(client: Client) -> Vec<Value> {
     let binary: Vec<u8> = (0..=255).collect();
     let long = "compressible ".repeat(400);
@@ -130,7 +132,8 @@ pub(crate) fn poll(driver: &mut Driver, consumer: &str, count: usize) -> Vec<Val
     found
 }
 
-/// A record without its position, for comparing sent and consumed records.
+/// Returns a record without its position in the log, so that a consumed record can be compared with
+/// the one that was sent.
 pub(crate) fn content(record: &Value) -> Value {
     json!({
         "key": record["key"],
@@ -140,7 +143,8 @@ pub(crate) fn content(record: &Value) -> Value {
     })
 }
 
-/// A group member: a driver and the name of its consumer.
+/// A consumer group member in a test: the client test program that runs it, and the consumer's name
+/// in that program.
 pub(crate) struct Member<'a> {
     pub(crate) driver: &'a mut Driver,
     pub(crate) consumer: String,
@@ -190,7 +194,8 @@ pub(crate) fn assignment(member: &mut Member<'_>) -> Vec<(String, i64)> {
     pairs
 }
 
-/// Whether the assignments cover `partitions` of `topic` once each and leave no member idle.
+/// Whether the group members' `assignments` contain each partition of `topic` exactly once, and
+/// every member has at least one. `partitions` is the topic's partition count.
 pub(crate) fn covers(assignments: &[Vec<(String, i64)>], topic: &str, partitions: i64) -> bool {
     let mut all: Vec<(String, i64)> = assignments.concat();
     all.sort();

@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-/// A collector process and the messages that it received.
+/// A mock OpenTelemetry collector process, and the OTLP messages that it has received.
 struct Collector {
     _process: Killed,
     port: String,
@@ -40,7 +40,9 @@ impl Collector {
         Self { _process: Killed(process), port, told }
     }
 
-    /// The items received for one signal. Each message has one resource with one scope.
+    /// Returns the telemetry items that the mock OpenTelemetry collector received at the URL
+    /// `path`. `scopes` and `items` name the JSON fields that hold them. Each OTLP message has one
+    /// resource with one scope.
     fn told(&self, path: &str, scopes: &str, items: &str) -> Vec<Value> {
         let told = self.told.lock().expect("no panic").clone();
         let of = told.into_iter().filter(|line| line["path"] == path).flat_map(|line| {

@@ -233,7 +233,8 @@ fn node() -> Vec<Step> {
     ]
 }
 
-/// Runs the commands on a node and normalizes node-specific output.
+/// Runs the Kafka tool commands under test against a node of the implementation `broker`. Returns
+/// the node and the outputs, with node-specific parts normalized.
 fn run(broker: Broker) -> (TestNode, Vec<ToolOutput>) {
     // A JVM for each node: a tool's thread that outlives its node must not disturb the other.
     let tools = &mut tools();
@@ -355,7 +356,8 @@ fn kafkas_tools_say_the_same() {
     files(&keld, &mut tools());
 }
 
-/// The examples in `docs/cli.md` are client-side, so they also work unchanged against Apache Kafka.
+/// Runs the examples in `docs/cli.md` against Apache Kafka. They are client-side, so they must work
+/// there unchanged.
 fn everyday_tasks(kafka: &TestNode) {
     let folder = kafka.directory().join("everyday");
     fs::create_dir_all(&folder).expect("a folder");
@@ -363,7 +365,8 @@ fn everyday_tasks(kafka: &TestNode) {
     tasks::do_all(&keld, &folder, &kafka.bootstrap());
 }
 
-/// Checks that the output is correct, not only equal on both brokers.
+/// Checks that the outputs of Kafka's tools have the expected content, beyond being equal for Kafka
+/// and Keld.
 fn proofs(outputs: &[ToolOutput]) {
     let found = |main: &str, text: &str| {
         all_steps()
@@ -451,7 +454,8 @@ fn files(node: &TestNode, tools: &mut Tools) {
     shows("cat /image/topics/byName/first/3", "leader");
 }
 
-/// kcat lists, produces with every codec, consumes by offset, end and group.
+/// Tests that kcat can list metadata, produce with every compression codec, and consume from an
+/// offset, from the end and in a consumer group.
 #[test]
 fn kcat_lists_produces_and_consumes() {
     let node = crate::support::node();

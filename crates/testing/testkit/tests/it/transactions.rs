@@ -83,8 +83,8 @@ fn written(stems: &[&str]) -> Vec<String> {
     stems.iter().flat_map(|stem| -> Vec<String> { of(stem) }).collect()
 }
 
-/// Starts a consumer that uses the client library `client`. Platformatic is replaced by franz-go,
-/// because Platformatic skips only a producer's last aborted transaction.
+/// Starts a consumer that uses the client library `client`. For Platformatic it uses franz-go
+/// instead, because Platformatic filters out only the last aborted transaction of each producer.
 fn reader(client: Client, node: &TestNode) -> Driver {
     let reads = if client == Client::Platformatic { Client::FranzGo } else { client };
     start(reads, &node.bootstrap())

@@ -11,7 +11,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Ports that the released configurations name, in this order: clients, controller, HTTP.
+/// The listener addresses in the saved configurations of released Keld versions, in this order:
+/// clients, controller, HTTP.
 const RELEASED_PORTS: [&str; 3] = ["127.0.0.1:33100", "127.0.0.1:33101", "127.0.0.1:33102"];
 
 /// A node started on a data directory that a released version of Keld wrote. It is killed when
@@ -63,7 +64,8 @@ impl Opened {
         run(kcat.args(["-b", &self.address, "-q"]).args(arguments))
     }
 
-    /// Asserts that the group `readers` receives the next record and no earlier one.
+    /// Produces one record to `topic`, and asserts that the consumer group `readers` resumes at
+    /// that record and receives no earlier one.
     fn goes_on(&self, topic: &str) {
         let next = self.folder.path().join("next");
         fs::write(&next, "one more").expect("written");
@@ -96,7 +98,8 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Starts the node the way its release was started: from `server.properties` or with `keld dev`.
+/// Starts a node on a released Keld version's data directory in the same way as that release was
+/// started: from `server.properties` or with `keld dev`.
 fn command(folder: &Path, addresses: &[String; 3]) -> Child {
     let mut command = Command::new(setup::keld_binary().expect("the binary"));
     let [clients, controller, http] = addresses;

@@ -37,7 +37,8 @@ fn only_a_fault_of_the_document_rejects_it() {
     );
 }
 
-/// Responds as a data stream behind a proxy that allows 500 bytes, and stores the documents.
+/// Mocks an OpenSearch data stream behind a proxy that limits request bodies to 500 bytes. Adds the
+/// accepted documents to `stored`, and returns the HTTP status and body.
 fn respond(body: &str, stored: &Mutex<Vec<Value>>) -> (u16, String) {
     if body.len() > 500 {
         return (413, String::new());

@@ -16,20 +16,21 @@ use keld_types::TopicName;
 /// Loads and commits the Iceberg tables below one storage location, one table per topic.
 pub(super) struct Catalog {
     storage: Arc<dyn ObjectStore>,
-    /// The last version read of each table, with the bytes of its metadata file. It saves reading the
-    /// manifests again while those bytes are still current.
+    /// The most recently read version of each Iceberg table, with the bytes of its metadata file.
+    /// The table's manifests need not be read again while that file is unchanged.
     cache: BTreeMap<TopicName, (Vec<u8>, Arc<Table>)>,
 }
 
-/// The result of one commit attempt.
+/// The result of one attempt to commit to an Iceberg table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CommitOutcome {
-    /// The current version contains the new snapshot.
+    /// The commit succeeded: the Iceberg table's current version contains the new snapshot.
     Committed,
-    /// Another writer committed first. No version refers to the new data files.
+    /// Another writer committed to the Iceberg table first. No table version refers to the new data
+    /// files.
     Conflict,
-    /// The new snapshot is not in the table's current version, but it may have been committed and
-    /// have expired since. Its data files must not be deleted.
+    /// The result of the Iceberg commit is unknown. Its snapshot is not in the table's current
+    /// version, but may have been committed and expired since. Its data files must not be deleted.
     Unknown,
 }
 
@@ -83,7 +84,8 @@ impl Catalog {
         self.get(topic, path).await?.ok_or_else(missing)
     }
 
-    /// The highest version in storage, or 0 for a table without commits.
+    /// Returns the highest metadata version of the topic's Iceberg table in storage, or 0 if the
+    /// table has no commits.
     async fn latest_version(&self, topic: &TopicName) -> Result<u64, String> {
         let files = self.storage.list(&key(topic, "metadata"), "v").await?;
         let versions = files.iter().map(|file| &file.name).filter_map(|name| {
@@ -108,7 +110,7 @@ impl Catalog {
         Ok(String::from_utf8_lossy(&hint).trim().parse().ok())
     }
 
-    /// The current version of a table.
+    /// Loads the current version of the topic's Iceberg table.
     pub(super) async fn current(&mut self, topic: &TopicName) -> Result<Arc<Table>, String> {
         let mut version = self.latest_version(topic).await?;
         loop {
@@ -170,7 +172,8 @@ impl Catalog {
         }
     }
 
-    /// Writes the manifests of `commit` and tries to make it the next version.
+    /// Writes the Iceberg manifest files of `commit`, and tries to publish the commit as the
+    /// table's next version.
     pub(super) async fn commit(
         &mut self,
         topic: &TopicName,
@@ -192,8 +195,9 @@ impl Catalog {
         Ok(outcome)
     }
 
-    /// Creates the metadata file of the table's next version and finds out whether that made the
-    /// commit take effect. Tolerates pauses of any length between its storage operations.
+    /// Creates the metadata file of the Iceberg table's next version, and checks whether the commit
+    /// took effect. The check is correct even if the process pauses for any time between two
+    /// storage operations.
     async fn publish(
         &mut self,
         topic: &TopicName,

@@ -10,10 +10,11 @@ use keld_pipes::Options;
 
 use crate::worker_context::WorkerContext;
 
-/// The timeout of one operation, which includes the transfer of a large file.
+/// The timeout of one read or write in the storage of the Iceberg tables. It allows for the
+/// transfer of a large file.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Opens the store at `sink.location`.
+/// Opens the storage for the sink's Iceberg tables, at the location in the setting `sink.location`.
 pub(super) async fn open(
     worker: &WorkerContext,
     options: &Options,

@@ -114,7 +114,7 @@ impl Component {
     }
 }
 
-/// A newly discovered file.
+/// A file that the `file` source has found in a scan and is not tailing yet.
 #[derive(Clone, Debug)]
 pub(super) struct NewFile {
     pub(super) id: FileId,
@@ -122,7 +122,7 @@ pub(super) struct NewFile {
     pub(super) file: Arc<dyn File>,
     pub(super) length: u64,
     pub(super) head: Vec<u8>,
-    /// Whether the file matches `source.paths`.
+    /// Whether the file's path matches a pattern in the pipe setting `source.paths`.
     pub(super) is_named: bool,
 }
 
@@ -186,7 +186,8 @@ type Opened = (Arc<dyn File>, u64, Vec<u8>);
 /// An open file and the position from which to read.
 pub(super) type ReadRequest = (Arc<dyn File>, u64);
 
-/// Opens a text file. Returns `None` for anything else.
+/// Opens the file at `path` for tailing. Returns `None` if it is not a regular file or does not
+/// contain text.
 fn open(
     disk: &dyn Disk,
     path: &Path,
@@ -216,8 +217,8 @@ pub(super) enum ReadResult {
     Failed(io::Error),
 }
 
-/// Reads each file from its position until `ROUND_BYTES` is reached. The other files wait for the
-/// next round.
+/// Reads each tailed file from its position, until `ROUND_BYTES` bytes have been read in total. The
+/// remaining files are left for the next call.
 pub(super) fn read(wanted: Vec<(FileId, ReadRequest)>) -> Vec<(FileId, ReadResult)> {
     let mut taken = 0;
     let read = |file: &dyn File, position: u64| {

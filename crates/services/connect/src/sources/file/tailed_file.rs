@@ -11,18 +11,18 @@ use serde_json::Value;
 use super::discovery::{self, NewFile, ReadResult};
 use crate::source_offsets::to_value;
 
-/// The idle time after which a multiline event is flushed, and also the unterminated last line of a
-/// rotated file.
+/// How long a tailed file must be idle before its buffered multiline event is emitted. The same
+/// delay applies to the unterminated last line of a rotated file.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a renamed or deleted file is still polled, since its writer may still have it open.
 const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
-/// The stored position of a file.
+/// The stored record of how far the `file` source has read one file, with the file's fingerprint.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct FilePosition {
     pub(super) path: String,
-    /// The byte position after the last written event.
+    /// The byte position in the file just after the last event that was written to a topic.
     end: u64,
     /// How many leading bytes of the file form its fingerprint, which detects inode reuse.
     head: usize,
@@ -44,11 +44,12 @@ pub(super) struct TailedFile {
     pub(super) end: u64,
     /// The file's first bytes, which are its fingerprint.
     head: Vec<u8>,
-    /// Whether the file still matches `source.paths`.
+    /// Whether the file's current path still matches a pattern in the pipe setting `source.paths`.
     pub(super) is_named: bool,
     /// When the file last grew.
     grew: Monotonic,
-    /// Whether buffered bytes may contain more events. Reading pauses until those are emitted.
+    /// Whether the bytes already read from the file may contain events that have not been emitted
+    /// yet. Reading the file pauses until they are emitted.
     pub(super) is_behind: bool,
 }
 
@@ -60,7 +61,8 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 impl TailedFile {
-    /// Starts tailing a file. It resumes at `position` if the fingerprint matches.
+    /// Starts tailing a file. It resumes at the stored `position` if the file's first bytes match
+    /// the fingerprint stored with that position.
     pub(super) fn new(
         new: NewFile,
         begins: MultilineStart,
@@ -106,13 +108,15 @@ impl TailedFile {
         }
     }
 
-    /// The position to store, with the file's path and fingerprint.
+    /// Returns the JSON to store for this file: how far it has been read, its path and its
+    /// fingerprint.
     pub(super) fn position(&self) -> Value {
         let (head, sum) = (self.head.len(), checksum(&self.head));
         to_value(&FilePosition { path: self.path.clone(), end: self.end, head, sum })
     }
 
-    /// The file and the position to read next, or `None` while reading is paused.
+    /// Returns the open file and the byte position of the next read, or `None` while reading the
+    /// file is paused.
     pub(super) fn wanted(&self) -> Option<(Arc<dyn File>, u64)> {
         let file = self.file.clone().filter(|_| !self.is_behind)?;
         Some((file, self.framer.position()))
@@ -122,7 +126,8 @@ impl TailedFile {
         self.framer.push(bytes);
     }
 
-    /// Applies the result of a read.
+    /// Updates the tailed file's state with the result of reading it: new bytes, a truncation or an
+    /// error.
     pub(super) fn take(&mut self, bytes: ReadResult, now: Monotonic) {
         match bytes {
             ReadResult::More(bytes) if bytes.is_empty() => {}
@@ -160,7 +165,7 @@ impl TailedFile {
         self.end = position;
     }
 
-    /// The next complete event.
+    /// Removes and returns the next complete event from the text that has been read from the file.
     pub(super) fn next_piece(&mut self) -> Option<TextSegment> {
         loop {
             let piece = self.framer.next_piece()?;
@@ -191,7 +196,8 @@ impl TailedFile {
         whole.into_iter().chain(self.aggregator.take())
     }
 
-    /// Whether the file is rotated away, fully read and idle.
+    /// Whether tailing can stop, because the file has been renamed or deleted, is fully read, and
+    /// has stopped growing.
     pub(super) fn is_done(&self, now: Monotonic) -> bool {
         let is_read = self.end == self.framer.position();
         let is_silent = now.saturating_sub(self.grew) > ROTATION_GRACE;

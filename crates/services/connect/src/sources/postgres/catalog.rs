@@ -4,10 +4,11 @@ use keld_pipes::postgres::literal;
 
 use crate::postgres::PgConnection;
 
-/// An SQL condition: `UPDATE` and `DELETE` work on the `pg_class` row `c` while it is published.
+/// An SQL condition that is true if the table in the `pg_class` row `c` has a usable replica
+/// identity. Without one, `UPDATE` and `DELETE` fail while the table is published.
 ///
-/// PostgreSQL ignores deferrable and invalid indexes as replica identities. From version 18 on it also
-/// rejects an identity that contains an unpublished generated column.
+/// PostgreSQL ignores deferrable and invalid indexes as replica identities. From version 18 on it
+/// also rejects an identity that contains an unpublished generated column.
 pub(super) const HAS_IDENTITY: &str = "EXISTS (\
     SELECT FROM (\
         SELECT NULL::int2[] WHERE c.relreplident = 'f' \
@@ -61,8 +62,9 @@ pub(super) async fn tables(
 pub(super) struct Publication {
     pub(super) comment: String,
     pub(super) is_for_all_tables: bool,
-    /// Whether the publication belongs to the pipe's user and has no options, column lists, row
-    /// filters or schemas, like the publications that earlier releases created.
+    /// Whether the PostgreSQL publication looks like those that earlier Keld releases created: it
+    /// belongs to the pipe's database user and has no options, column lists, row filters or
+    /// schemas.
     pub(super) is_plain: bool,
     /// The operations among `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` that the publication does
     /// not publish, separated by commas.
@@ -110,8 +112,8 @@ pub(super) async fn members(
     Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
 }
 
-/// Returns the tables in `names`, written as SQL identifiers, that a publication covers neither
-/// directly nor through their partitions.
+/// Returns those tables in `names` whose changes the PostgreSQL publication does not publish,
+/// either directly or through their partitions. The names are SQL identifiers.
 pub(super) async fn unpublished(
     control: &mut PgConnection,
     publication: &str,

@@ -12,22 +12,26 @@ use crate::source_offsets::{PositionScope, Positions, to_value};
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
 const POSITION_KEY: &str = "place";
 
-/// The key under which the source stores its state other than the WAL position: the slot, the
-/// server and the pending snapshots. Earlier releases did not write it.
+/// The key under which the `postgres` source stores its replication slot, its server and the tables
+/// that still need a snapshot. The WAL position has a separate key. Earlier Keld releases did not
+/// write this one.
 const SOURCE_KEY: &str = "source";
 
-/// How far changes have been written to topics.
+/// The position in PostgreSQL's WAL up to which changes have been written to topics.
 #[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
 pub(super) struct WalPosition {
-    /// All transactions that committed before this LSN are written.
+    /// The LSN up to which changes are in topics: all PostgreSQL transactions that committed before
+    /// it are fully written.
     pub(super) end: u64,
-    /// The commit LSN of a partly written transaction.
+    /// The commit LSN of the PostgreSQL transaction whose changes are only partly written to
+    /// topics.
     pub(super) at: u64,
     /// How many changes of the partly written PostgreSQL transaction are already in topics.
     pub(super) changes: u64,
 }
 
-/// The stored value of [`SOURCE_KEY`].
+/// The replication slot, server and pending snapshots of the `postgres` source, as stored under
+/// [`SOURCE_KEY`].
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct SourceRecord {
@@ -45,20 +49,22 @@ pub(super) struct SlotClaim {
     pub(super) server: String,
 }
 
-/// The state of the source, and the transactional producer that stores it with the records.
+/// The durable state of the `postgres` source, and the transactional producer that stores it
+/// atomically with the change records.
 pub(super) struct Checkpoint<'a> {
     pub(super) ctx: &'a SourceContext,
     positions: Positions,
     /// How far the WAL has been written to topics. `None` until the initial snapshot is complete.
     pub(super) position: Option<WalPosition>,
     pub(super) claim: Option<SlotClaim>,
-    /// The LSN from which the pipe's insert-only publication is known to exist. Transactions that
-    /// committed earlier may predate it, and `pgoutput` fails on them if asked for that
-    /// publication.
+    /// The LSN from which the pipe's second, insert-only PostgreSQL publication is known to exist.
+    /// `pgoutput` fails if it is asked for that publication while decoding a transaction that
+    /// committed before the publication was created.
     pub(super) split_lsn: u64,
     /// OIDs of tables that still need a snapshot.
     pub(super) pending: BTreeSet<u32>,
-    /// Counts additions to `pending`, so that a snapshot exported before one of them is discarded.
+    /// How many times tables have been added to `pending`, the set that needs a snapshot. A
+    /// PostgreSQL snapshot is discarded if this count has changed since it was exported.
     pub(super) snapshot_requests: u64,
     /// Why the last table snapshot could not start, worded to end a warning message. Empty if it
     /// started.
@@ -66,7 +72,8 @@ pub(super) struct Checkpoint<'a> {
 }
 
 impl<'a> Checkpoint<'a> {
-    /// Fences the previous instance of the pipe and reads its state.
+    /// Fences the transactional producer of the pipe's previous instance, and reads the stored
+    /// state of the `postgres` source.
     pub(super) async fn load(ctx: &'a SourceContext) -> Result<Self, String> {
         let (positions, stored) = Positions::begin(ctx, PositionScope::Cluster).await?;
         let corrupt = |error| format!("the pipe's stored position is invalid: {error}");
@@ -85,12 +92,12 @@ impl<'a> Checkpoint<'a> {
         })
     }
 
-    /// Writes records without changing the stored state.
+    /// Writes records to topics without changing the stored WAL position or other source state.
     pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
         self.positions.write(self.ctx, items, Vec::new()).await
     }
 
-    /// Writes records and the position after them in one transaction.
+    /// Writes change records and the WAL position that follows them in one Kafka transaction.
     pub(super) async fn advance(
         &mut self,
         items: Vec<Item>,
@@ -104,7 +111,8 @@ impl<'a> Checkpoint<'a> {
         (POSITION_KEY.to_owned(), self.position.as_ref().map(to_value))
     }
 
-    /// Stores the whole state.
+    /// Stores the source's WAL position, replication slot and pending table snapshots in one Kafka
+    /// transaction.
     pub(super) async fn save(&mut self) -> Result<(), String> {
         let source = to_value(&SourceRecord {
             slot: self.claim.as_ref().map(|claim| claim.name.clone()),
@@ -116,7 +124,7 @@ impl<'a> Checkpoint<'a> {
         self.positions.write(self.ctx, Vec::new(), entries).await
     }
 
-    /// Discards the position, so that all tables are read again.
+    /// Discards the stored WAL position, so that the source takes a new snapshot of all tables.
     pub(super) async fn reset(&mut self, reason: &str) -> Result<(), String> {
         (self.split_lsn, self.pending) = (0, BTreeSet::new());
         if self.position.take().is_none() {
@@ -129,7 +137,8 @@ impl<'a> Checkpoint<'a> {
         self.save().await
     }
 
-    /// Records that tables need a snapshot, unless the initial snapshot is still to come.
+    /// Marks the tables `oids` as needing a snapshot. Does nothing before the initial snapshot,
+    /// which reads all tables anyway.
     pub(super) async fn request_snapshot(&mut self, oids: Vec<u32>) -> Result<(), String> {
         if self.position.is_none() || oids.is_empty() {
             return Ok(());

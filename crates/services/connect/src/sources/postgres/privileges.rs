@@ -6,7 +6,8 @@ use super::slot::default_name;
 use crate::interface::SourceContext;
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConfig, PgConnection, sqlstate};
 
-/// Adds the missing grants to a privilege error. Returns other errors unchanged.
+/// If `error` is a PostgreSQL permission error, adds the grants that the source's user lacks to its
+/// text. Returns other errors unchanged.
 pub(super) async fn explain(ctx: &SourceContext, error: String) -> String {
     if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
         return error;

@@ -22,11 +22,11 @@ use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
-/// How often to check whether older PostgreSQL transactions have ended, while the single
-/// publication of an earlier release is split in two.
+/// The polling interval while waiting for older PostgreSQL transactions to end. The source waits
+/// for them when it splits the single publication that an earlier Keld release created into two.
 const TRANSACTION_POLL: Duration = Duration::from_millis(200);
 
-/// A warning names at most this many tables.
+/// The maximum number of table names that one warning message lists.
 const NAMED_TABLES_MAX: usize = 20;
 
 /// The publications that a pipe reads from.
@@ -36,7 +36,7 @@ pub(super) struct Publications {
     /// does not manage its publications.
     inserts: Option<String>,
     owner: OwnerLabel,
-    /// Warnings that hold until the pipe restarts.
+    /// Warnings that the pipe's status shows until the pipe restarts.
     notes: Vec<String>,
 }
 
@@ -46,7 +46,8 @@ fn for_tables(names: impl Iterator<Item = String>) -> String {
     if names.is_empty() { names } else { format!("FOR TABLE {names}") }
 }
 
-/// Adds a warning about some tables, if there are any.
+/// Appends a warning that lists the tables `names` between the texts `before` and `after`. Does
+/// nothing if `names` is empty.
 fn warn_of<T: AsRef<str>>(warnings: &mut Vec<String>, before: &str, names: &[T], after: &str) {
     let shown: Vec<&str> = names.iter().take(NAMED_TABLES_MAX).map(T::as_ref).collect();
     let more = match names.len() - shown.len() {
@@ -64,7 +65,8 @@ fn is_race(error: &str) -> bool {
 }
 
 impl Publications {
-    /// Creates the publications of a slot, or takes over those that exist.
+    /// Creates the PostgreSQL publications for the pipe's replication slot, or reuses them if they
+    /// exist.
     pub(super) async fn open(
         control: &mut PgConnection,
         checkpoint: &mut Checkpoint<'_>,
@@ -132,7 +134,8 @@ impl Publications {
         }
     }
 
-    /// Splits the single publication of an earlier release in two, without losing a change.
+    /// Splits the single PostgreSQL publication that an earlier Keld release created into an
+    /// insert-only publication and one for all operations. No row change is lost meanwhile.
     async fn split(
         &self,
         control: &mut PgConnection,
@@ -181,7 +184,8 @@ impl Publications {
         self.inserts.is_some()
     }
 
-    /// The publication that lists every table of the pipe.
+    /// Returns the name of the PostgreSQL publication that lists every table that the pipe
+    /// captures.
     pub(super) fn scope(&self) -> &str {
         self.inserts.as_ref().unwrap_or(&self.full)
     }
@@ -194,12 +198,13 @@ impl Publications {
         literal(&names.join(","))
     }
 
-    /// Adds a warning that holds until the pipe restarts.
+    /// Adds a warning that the pipe's status shows until the pipe restarts.
     pub(super) fn note(&mut self, warning: String) {
         self.notes.push(warning);
     }
 
-    /// Brings the publications up to date with the tables, and reports what is not captured.
+    /// Updates the pipe's PostgreSQL publications to match the database's current tables, and warns
+    /// about changes that the pipe does not capture.
     pub(super) async fn reconcile(
         &self,
         control: &mut PgConnection,
@@ -256,7 +261,8 @@ impl Publications {
         Ok(tables)
     }
 
-    /// Adds and removes tables. Each gets its own transaction, so that few locks are held at a time.
+    /// Adds tables to the pipe's PostgreSQL publications and removes tables from them. Each table
+    /// gets its own transaction, so that few locks are held at a time.
     async fn update(
         &self,
         control: &mut PgConnection,
@@ -322,8 +328,8 @@ impl Publications {
         Ok(tables)
     }
 
-    /// Adds a table to the publication of all operations, including updates and deletes, and
-    /// requests a snapshot of its rows.
+    /// Adds a table to the pipe's PostgreSQL publication that includes updates and deletes, and
+    /// requests a snapshot of the table's rows.
     async fn add(
         &self,
         control: &mut PgConnection,
@@ -355,8 +361,8 @@ impl Publications {
     }
 }
 
-/// The statements that create or replace the insert-only publication. Within one transaction, replacing
-/// it leaves no gap in the stream.
+/// Returns the SQL that creates or replaces the pipe's insert-only PostgreSQL publication. If it
+/// runs in one transaction, the replication stream misses no change.
 fn create_inserts(name: &str, scope: &str, label: &OwnerLabel) -> String {
     format!(
         "DROP PUBLICATION IF EXISTS {quoted}; \
@@ -366,7 +372,8 @@ fn create_inserts(name: &str, scope: &str, label: &OwnerLabel) -> String {
     )
 }
 
-/// Changes the insert-only publication, and requests a snapshot of the tables that it gains.
+/// Runs `statements`, which alter the pipe's insert-only PostgreSQL publication, and requests a
+/// snapshot of each table that they add to it.
 async fn change_scope(
     control: &mut PgConnection,
     checkpoint: &mut Checkpoint<'_>,

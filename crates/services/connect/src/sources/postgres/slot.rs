@@ -19,7 +19,8 @@ use crate::source_offsets::to_value;
 /// The maximum length of a PostgreSQL identifier in bytes. The server truncates longer ones.
 const NAME_BYTES_MAX: usize = 63;
 
-/// How long to wait for the server to release the slot of a closed connection.
+/// How long to wait for PostgreSQL to release the replication slot that a closed connection was
+/// using.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const RELEASE_POLL: Duration = Duration::from_millis(50);
 
@@ -58,7 +59,8 @@ pub(super) struct OwnerLabel {
     pub(super) pipe: String,
     #[serde(rename = "keld.cluster")]
     pub(super) cluster: String,
-    /// The value of `source.tables` that the publication was created for.
+    /// The tables that the pipe setting `source.tables` listed when the PostgreSQL publication was
+    /// created.
     pub(super) tables: Vec<String>,
 }
 
@@ -67,7 +69,7 @@ impl OwnerLabel {
         serde_json::from_str(comment).ok()
     }
 
-    /// Returns the SQL statement that stores this owner label as the comment of `publication`.
+    /// Returns the SQL `COMMENT` statement that marks `publication` as managed by this pipe.
     pub(super) fn statement(&self, publication: &str) -> String {
         let comment = to_value(self);
         format!(
@@ -85,8 +87,8 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// Finds the pipe's slot, or a name that is free. Resets the checkpoint if the slot cannot continue
-    /// from its position.
+    /// Finds the pipe's PostgreSQL replication slot, or picks an unused name for a new one.
+    /// Discards the stored WAL position if the slot cannot resume from there.
     pub(super) async fn resolve(
         control: &mut PgConnection,
         replication: &mut PgConnection,
@@ -155,8 +157,8 @@ impl Slot {
         Err(format!("slot name {unique} belongs to another pipe: give this pipe another name"))
     }
 
-    /// Reads the owner label from the comment of either publication that belongs to the replication
-    /// slot `name`.
+    /// Reads which pipe owns the replication slot `name`. The owner is stored in the SQL comment of
+    /// either of the slot's two publications.
     async fn label(control: &mut PgConnection, name: &str) -> Result<Option<OwnerLabel>, String> {
         let comments = format!(
             "SELECT obj_description(oid, 'pg_publication') FROM pg_publication \
@@ -185,7 +187,7 @@ impl Slot {
         Ok(())
     }
 
-    /// Drops the slot if it exists.
+    /// Drops the pipe's PostgreSQL replication slot if it exists.
     pub(super) async fn remove(
         &mut self,
         env: &Env,
@@ -212,7 +214,8 @@ impl Slot {
     }
 }
 
-/// An exported snapshot. It sees exactly the transactions that committed before `lsn`.
+/// A snapshot that PostgreSQL exported when it created a replication slot. It sees exactly the
+/// transactions that committed before the LSN `lsn`.
 pub(super) struct SlotSnapshot {
     pub(super) name: String,
     pub(super) lsn: u64,

@@ -32,7 +32,8 @@ pub(super) struct SnapshotReader<'a> {
 }
 
 impl SnapshotReader<'_> {
-    /// Writes the rows of the tables in `only`, or of all. Returns the tables that need a later snapshot.
+    /// Writes the existing rows of the tables in `only` to topics, or those of all published tables
+    /// if it is `None`. Returns the tables that must be read again from a later snapshot.
     pub(super) async fn read(
         &self,
         checkpoint: &mut Checkpoint<'_>,
@@ -69,8 +70,9 @@ impl SnapshotReader<'_> {
         Ok(postponed)
     }
 
-    /// Writes the rows of one table to its topic. Returns false if the table was rewritten after
-    /// the snapshot was taken, since it would look empty in that snapshot.
+    /// Writes the existing rows of one table to its topic. Returns false if PostgreSQL rewrote the
+    /// table's storage after the snapshot was taken, because the table would look empty in that
+    /// snapshot.
     async fn read_table(
         &self,
         checkpoint: &mut Checkpoint<'_>,
@@ -116,7 +118,8 @@ impl SnapshotReader<'_> {
         Ok(is_complete)
     }
 
-    /// Writes the result of the query that `reader` is running.
+    /// Writes the rows of the snapshot query that the connection `reader` is running to the table's
+    /// topic.
     async fn write_rows(
         &self,
         checkpoint: &mut Checkpoint<'_>,
@@ -151,7 +154,8 @@ impl SnapshotReader<'_> {
     }
 }
 
-/// Terminates the pipe's own backend `pid` once another session waits for one of its locks.
+/// Watches the pipe's own PostgreSQL backend process `pid`, and terminates it once another session
+/// waits for one of its locks.
 async fn watchdog(
     env: &Env,
     config: &PgConfig,

@@ -11,32 +11,35 @@ use super::{BYTES_MAX, ITEMS_MAX, Session};
 use crate::postgres::PgConnection;
 
 /// The shortest interval at which the source updates its publications and confirms its LSN to
-/// PostgreSQL. `TICK_MAX` is the longest. The LSN must be confirmed unasked, because the server
-/// keeps all WAL after it, also that of other tables and databases.
+/// PostgreSQL. `TICK_MAX` is the longest. The source confirms even without a request from the
+/// server, because the server retains all WAL after the confirmed LSN, including that of other
+/// tables and databases.
 const TICK_MIN: Duration = Duration::from_secs(1);
 const TICK_MAX: Duration = Duration::from_secs(10);
 
-/// The interval between two updates of the publications is this many times the duration of the last
-/// update, within `TICK_MIN` and `TICK_MAX`.
+/// The source waits this many times as long as its last update of the PostgreSQL publications took
+/// before it updates them again. The wait is clamped to `TICK_MIN` and `TICK_MAX`.
 const TICK_FACTOR: u32 = 20;
 
-/// When [`Session::stream`] returns, unless a snapshot is requested first.
+/// The condition on which [`Session::stream`] stops streaming PostgreSQL changes. A request for a
+/// table snapshot stops it earlier.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StreamEnd {
     /// Stop streaming after the last transaction that committed before this LSN.
     Lsn(u64),
-    /// Stop streaming between two transactions after this time, once the server has got past the
-    /// LSN at which streaming started.
+    /// Stop streaming at the first transaction boundary after this time, provided that PostgreSQL
+    /// has advanced past the LSN at which streaming started.
     Time(Monotonic),
     Never,
 }
 
-/// The LSN that follows the type byte of a message.
+/// Reads the LSN that follows the type byte of a PostgreSQL replication message.
 fn lsn_of(message: &[u8]) -> u64 {
     message.get(1..9).and_then(|lsn| lsn.try_into().ok()).map_or(0, u64::from_be_bytes)
 }
 
-/// The table that a `pgoutput` message inserts into.
+/// Returns the OID of the table that a `pgoutput` message inserts into, or `None` if the message is
+/// not an insert.
 fn inserted_table(change: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(change.strip_prefix(b"I")?.get(..4)?.try_into().ok()?))
 }
@@ -57,7 +60,8 @@ impl Session<'_> {
         Ok(connection)
     }
 
-    /// Completes the description of a table from the catalog, so that it matches that of a snapshot.
+    /// Looks up a table's key columns and the base types of its domain columns in the PostgreSQL
+    /// catalog, so that streamed changes are encoded like snapshot rows.
     async fn describe(&mut self, oid: u32, has_key: bool) -> Result<(), String> {
         if !has_key {
             self.changes.set_keys(oid, &self.control.record_key(oid).await?);
@@ -68,8 +72,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Writes changes from the checkpoint's position on. Returns false if it stopped before `end`
-    /// because a snapshot was requested.
+    /// Streams PostgreSQL changes to topics, starting at the stored WAL position. Returns false if
+    /// it stopped before `end` because a table snapshot was requested.
     pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, String> {
         let clock = &*self.checkpoint.ctx.place.env.clock;
         let mut position = self.checkpoint.position.unwrap_or_default();

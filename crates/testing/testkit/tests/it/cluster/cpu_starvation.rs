@@ -33,7 +33,8 @@ impl Drop for Spinners {
     }
 }
 
-/// Metadata records for fencing and unfencing a broker, and for leader and ISR changes.
+/// The names of the metadata record types that indicate a fenced or unfenced broker, or a leader or
+/// ISR change.
 const CHANGES: [&str; 5] = [
     "PARTITION_CHANGE_RECORD",
     "BROKER_REGISTRATION_CHANGE_RECORD",
@@ -42,7 +43,8 @@ const CHANGES: [&str; 5] = [
     "UNFENCE_BROKER_RECORD",
 ];
 
-/// The controller's decisions so far, read from the metadata log by Kafka's dump tool.
+/// The leadership, ISR and fencing changes that the controller has made so far, read from the
+/// metadata log with Kafka's dump tool.
 #[derive(PartialEq, Eq, Debug)]
 struct Decisions {
     changes: Vec<String>,
@@ -75,8 +77,8 @@ impl Decisions {
     }
 }
 
-/// With the default timeouts, no broker is fenced, no replica leaves the ISR, and no partition or
-/// quorum leader changes.
+/// Tests that a cluster with the default timeouts stays stable while its CPUs are overloaded. No
+/// broker is fenced, no replica leaves the ISR, and no partition or quorum leader changes.
 #[test]
 fn nobody_is_taken_for_dead_on_a_starved_machine() {
     let plan = ClusterPlan::keld(3)

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 /// Maximum unavailability that clients see during a clean shutdown.
 const STOP_SILENCE_MS: u64 = 3000;
-/// Maximum unavailability after a kill, with a 3 s session timeout.
+/// The longest time in milliseconds that a producer may go without an acknowledgement after a
+/// broker is killed, given a broker session timeout of 3 s.
 const KILL_SILENCE_MS: u64 = 15_000;
 /// The longest time in milliseconds that a producer may go without an acknowledgement when its
 /// request is never answered. The request times out after 30 s.
 const HELD_SILENCE_MS: u64 = 35_000;
-/// A pause that exceeds both the broker session timeout and the maximum replica lag of the test
-/// clusters.
+/// How long a test pauses a node. It exceeds both the broker session timeout and the maximum
+/// replica lag of the test clusters.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 #[test]
@@ -30,8 +31,8 @@ fn the_leader_is_killed() {
     assert!(silence.length_ms < KILL_SILENCE_MS, "{silence:?}");
 }
 
-/// A topic has so many partitions that they go idle in the followers' fetch sessions. A new record
-/// or a leader change must make the followers fetch them again.
+/// Tests a leader failover for a topic with many partitions, which go idle in the followers' fetch
+/// sessions. A new record or a leader change must make the followers fetch them again.
 #[test]
 fn the_leader_of_many_idle_partitions_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
@@ -188,7 +189,8 @@ fn a_follower_is_killed_again_and_again() {
     stage.finish();
 }
 
-/// A replica that has just joined the ISR becomes leader, with a possibly stale high watermark.
+/// Tests failover to a replica that has only just joined the ISR, and whose high watermark may
+/// therefore be stale.
 #[test]
 fn leaders_die_as_soon_as_others_are_in_sync_again() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
@@ -256,8 +258,8 @@ fn two_of_five_nodes_are_killed() {
     stage.finish();
 }
 
-/// Committed offsets survive the loss of the coordinator, and the member continues with the new
-/// one.
+/// Tests that committed offsets survive when the group coordinator is killed, and that the consumer
+/// continues with the new coordinator.
 #[test]
 fn the_coordinator_of_a_group_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));

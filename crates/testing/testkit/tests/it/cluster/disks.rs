@@ -104,7 +104,8 @@ fn a_followers_segment_is_damaged() {
     stage.finish();
 }
 
-/// Indexes and checkpoints are rebuilt from the log.
+/// Tests that a follower whose index and checkpoint files were deleted rebuilds them from its log
+/// segments.
 #[test]
 fn a_follower_comes_back_without_indexes_and_checkpoints() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));

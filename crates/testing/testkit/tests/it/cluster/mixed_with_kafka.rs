@@ -14,7 +14,8 @@ fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Starts a controller and a broker of kind `first`, and adds two brokers of kind `others`.
+/// Starts a mixed cluster: a controller and a broker that run the implementation `first` (Keld or
+/// Kafka), and two more brokers that run `others`.
 fn joined(first: Broker, others: Broker) -> Stage {
     let nodes = vec![NodePlan::new(first, Roles::Controller), NodePlan::new(first, Roles::Broker)];
     let mut cluster = ok(TestCluster::start(ClusterPlan::new(nodes)));
@@ -70,7 +71,8 @@ fn brokers_of_kafka_join_a_controller_and_a_broker_of_keld() {
     leaders_move(joined(Broker::Keld, Broker::Kafka));
 }
 
-/// A rolling migration from Kafka to Keld and back, at the older Kafka release's metadata version.
+/// Tests a rolling migration from an older Kafka release to Keld and back. The cluster stays at
+/// that release's metadata version.
 #[test]
 fn a_cluster_of_older_kafka_becomes_one_of_keld_and_kafka_again() {
     let _turn = turn();

@@ -22,9 +22,9 @@ impl Cut {
 /// How long both sides of a network partition receive client requests before the network is healed.
 const APART: Duration = Duration::from_secs(1);
 
-/// Isolates a partition's leader until after another is elected, then heals the network. Clients
-/// can reach every node, so some still write to the old leader. It cannot acknowledge, so their
-/// requests time out after 30 s.
+/// Cuts a partition's leader off from the other nodes until a new leader is elected, then heals the
+/// network. Clients can reach every node, so some still write to the old leader. It cannot
+/// acknowledge those writes, so they time out after 30 s.
 fn leader_is_cut_off(cut: Cut) {
     let stage = Stage::start(ClusterPlan::keld(3));
     let leader = stage.leader(0);

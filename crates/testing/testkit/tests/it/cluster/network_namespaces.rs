@@ -20,7 +20,7 @@ fn stage(nodes: usize) -> Stage {
     Stage::start(ClusterPlan::keld(nodes).on_switch())
 }
 
-/// Waits until `node` reports the wanted state for every partition.
+/// Waits until every partition of `topic` satisfies `wanted` in the metadata that `node` reports.
 #[track_caller]
 fn await_seen(
     cluster: &TestCluster,
@@ -35,7 +35,8 @@ fn await_seen(
     });
 }
 
-/// Disconnects a node until after the other nodes lead all partitions.
+/// Disconnects `node` from the network, and keeps it disconnected until the other nodes have taken
+/// over the leadership of all partitions.
 fn is_unplugged(mut stage: Stage, node: i32) {
     stage.cluster.unplug(node);
     stage.cluster.await_partitions("the others lead", &stage.topic, |state| {
@@ -47,9 +48,9 @@ fn is_unplugged(mut stage: Stage, node: i32) {
     stage.finish();
 }
 
-/// While the controller is paused, a killed leader is not fenced and no successor is elected. Its
-/// followers then report that there is no leader, because clients sent to the dead one would not
-/// refresh metadata for a while.
+/// Tests that followers report a partition as leaderless if its leader is killed while the
+/// controller is paused and cannot elect a successor. If they still named the dead leader, clients
+/// would go there and not refresh their metadata for a while.
 #[test]
 fn a_killed_leader_is_named_to_nobody_while_the_controller_stands_still() {
     on_switch(|| {

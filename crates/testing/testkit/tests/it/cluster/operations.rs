@@ -124,8 +124,8 @@ fn preferred_leaders_are_elected() {
     assert!(silence.length_ms < 3000, "{silence:?}");
 }
 
-/// With two of three replicas down, `acks=all` fails with the right error. Writes resume when they
-/// return.
+/// Tests that a write with `acks=all` fails with the expected error while two of three replicas are
+/// down, and that writes resume when the replicas return.
 #[test]
 fn too_few_replicas_refuse_acks_of_all() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
@@ -231,7 +231,8 @@ fn a_reassignment_is_cancelled() {
     stage.finish();
 }
 
-/// A single-voter quorum gains two voters and survives the loss of the first.
+/// Tests that a controller quorum with one voter can gain two more voters, and then survives the
+/// loss of the original voter.
 #[test]
 fn controllers_are_added_and_the_first_is_killed() {
     let mut tools = ok(Tools::start());

@@ -15,8 +15,8 @@ const SILENCE_MS: u64 = 35_000;
 /// controllers are paused. It is short, because client requests do not wait for controllers.
 const CONTROLLER_SILENCE_MS: u64 = 3000;
 
-/// Pauses a node until other nodes lead its partitions. It then resumes its in-flight work and must
-/// not act as the former leader.
+/// Pauses `node` until other nodes lead its partitions, and then resumes it. The node continues its
+/// in-flight work, but must no longer act as the leader.
 fn stands_still(stage: &mut Stage, node: i32) {
     stage.cluster.pause(node);
     stage.cluster.await_partitions("others lead", &stage.topic, |state| {

@@ -34,8 +34,8 @@ fn await_no_lag(at: &str) {
     });
 }
 
-/// Repeats a mirror promotion until it times out with `reason` in its error. No attempt may succeed
-/// meanwhile.
+/// Asserts that promoting a cluster link's mirror topic to a writable topic is blocked. It retries
+/// until an attempt times out with `reason` in its error, and no attempt may succeed.
 #[track_caller]
 fn assert_promotion_waits(at: &str, reason: &str) {
     eventually(&format!("promote waits because {reason}"), || {

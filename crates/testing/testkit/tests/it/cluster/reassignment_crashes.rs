@@ -31,7 +31,8 @@ impl Move {
         this
     }
 
-    /// Waits until the new broker is a replica but is not in sync.
+    /// Waits until the reassignment's destination broker is a replica of partition 0 but is not in
+    /// the ISR.
     #[track_caller]
     fn is_under_way(&self, stage: &Stage) {
         stage.cluster.await_partitions("it is under way", &stage.topic, |state| {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const PARTITIONS: i32 = 3;
-/// The number of records produced in each round of the share group test.
+/// The number of records that one call of `produce` writes in the share group test.
 const ROUND: usize = 300;
 
 /// Produces the records of test round `round`, a third of them to each partition.
@@ -22,7 +22,8 @@ fn produce(driver: &mut Driver, topic: &str, round: usize) {
     }
 }
 
-/// Waits until a member has processed every record of `rounds` rounds.
+/// Waits until the share group's members have together processed all records from `rounds` calls of
+/// `produce`.
 fn await_handled(driver: &mut Driver, rounds: usize) {
     eventually(&format!("{rounds} rounds are handled"), || {
         let worked = driver.call("worked", json!({}));

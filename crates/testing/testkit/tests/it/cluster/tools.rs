@@ -36,7 +36,8 @@ struct Desk {
 }
 
 impl Desk {
-    /// Starts three nodes that are each both broker and controller. The first is the only voter.
+    /// Starts three nodes that are each both broker and controller. The first node is the only
+    /// voter in the controller quorum.
     #[track_caller]
     fn started() -> Self {
         let nodes = vec![NodePlan::new(Broker::under_test(), Roles::Both); 3];
@@ -57,7 +58,8 @@ impl Desk {
         self.tools.run(main, &arguments, stdin)
     }
 
-    /// The output of a tool that must succeed.
+    /// Runs the Kafka tool with the main class `main` and the arguments `line`, asserts that it
+    /// succeeds, and returns its output.
     #[track_caller]
     fn run(&mut self, main: &str, line: &str) -> String {
         let output = self.try_with(main, line, "");
@@ -65,7 +67,8 @@ impl Desk {
         output.stdout
     }
 
-    /// The standard output and standard error of a tool that must fail.
+    /// Runs a Kafka command-line tool, asserts that it fails, and returns its standard output and
+    /// standard error.
     #[track_caller]
     fn refused(&mut self, main: &str, line: &str) -> String {
         let output = self.try_with(main, line, "");
@@ -154,7 +157,8 @@ fn plan(topic: &str, replicas: &str) -> String {
     )
 }
 
-/// The throttle configuration of the topic and the brokers.
+/// Returns the configs of `topic` and of broker 1 as Kafka's config tool prints them, to check the
+/// replication throttles.
 #[track_caller]
 fn throttles(desk: &mut Desk, topic: &str) -> String {
     let topic = format!("--describe --entity-type topics --entity-name {topic}");
@@ -236,7 +240,8 @@ fn replicas_are_moved_at_a_throttled_rate_by_kafkas_tool() {
     assert_has(&described, &["Replicas: 2,3"]);
 }
 
-/// Problems are reported per topic, and each election succeeds or fails with a reason.
+/// Tests that Kafka's tools report the topics affected by a lost broker, and that each leader
+/// election they request either succeeds or fails with a reason.
 #[test]
 fn leaders_are_elected_and_a_lost_broker_is_told_of_by_kafkas_tools() {
     let mut desk = Desk::started();
@@ -288,7 +293,7 @@ fn leaders_are_elected_and_a_lost_broker_is_told_of_by_kafkas_tools() {
     desk.refused(CLUSTER, "unregister --id 9");
 }
 
-/// A tool that runs until it is killed.
+/// A Kafka command-line tool that runs in the background until it is killed.
 struct Running {
     child: Child,
 }

@@ -10,7 +10,8 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Pages to older records, seeks by offset and by time, then deletes the oldest records.
+/// Tests the web console's record browser: it pages to older records, seeks by offset and by time,
+/// and deletes the oldest records.
 pub(super) fn page_records(visitor: &mut Visitor, bootstrap: &str) {
     // One record per minute from 2026-01-01T00:00Z, which is 01:00 in the browser's time zone.
     let record = |number: i64| {
@@ -73,7 +74,8 @@ fn stored(bootstrap: &str, topic: &str, offset: usize) -> Value {
     record
 }
 
-/// A resent record is byte-identical except for the edited parts.
+/// Tests that a record resent from the web console is byte-identical to the original, except for
+/// the parts that the user edited.
 pub(super) fn republish(visitor: &mut Visitor, bootstrap: &str, registry: &str) {
     let register = |fields: Value| {
         let schema = json!({ "type": "record", "name": "Key", "fields": fields }).to_string();
@@ -126,7 +128,9 @@ pub(super) fn republish(visitor: &mut Visitor, bootstrap: &str, registry: &str) 
     assert_eq!(written(visitor, 7), wanted);
 }
 
-/// A 10 MB record fits the layout and can be resent. Abandoned searches release their slots.
+/// Tests that the web console displays a 10 MB record without breaking its layout and can resend
+/// it. Also tests that abandoned record searches stop counting against the limit on concurrent
+/// searches.
 pub(super) fn handle_large_records(visitor: &mut Visitor, bootstrap: &str, address: &str) {
     keld(bootstrap, &["topic", "create", "large", "-c", "max.message.bytes=20000000"], "");
     keld(bootstrap, &["produce", "large"], &"small\n".repeat(10_000));
@@ -162,7 +166,8 @@ pub(super) fn handle_large_records(visitor: &mut Visitor, bootstrap: &str, addre
     assert_eq!(visitor.act("flaws", json!({})), json!([]));
 }
 
-/// Shows groups of each protocol with their members, and an open transaction.
+/// Tests that the web console shows the groups of each group protocol with their members, and an
+/// open transaction.
 pub(super) fn show_clients(visitor: &mut Visitor, bootstrap: &str) {
     let mut driver = start(Client::FranzGo, bootstrap);
     for protocol in ["classic", "consumer"] {
@@ -202,7 +207,8 @@ pub(super) fn show_clients(visitor: &mut Visitor, bootstrap: &str) {
     assert_eq!(kinds, json!(["classic", "consumer", "share"]));
 }
 
-/// Creates two links to another cluster. One is paused and promoted, and the other is failed over.
+/// Tests managing two cluster links in the web console. One link is paused and promoted, and the
+/// other is failed over.
 pub(super) fn manage_links(visitor: &mut Visitor, node: &TestNode) {
     let west = alone("d2VzdC13ZXN0LXdlc3QtMQ");
     let (there, here) = (west.bootstrap(), node.bootstrap());

@@ -33,8 +33,9 @@ use std::net::Ipv4Addr;
 const OPERATOR: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GUEST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// The topics of the ACL tests. On the first four, the restricted guest user has READ, WRITE,
-/// DESCRIBE and no permission, respectively. On `both`, READ is allowed and also denied.
+/// The topics of the ACL tests. The restricted guest client may read `read`, write `write` and
+/// describe `describe`, and has no permission on `hidden`. On `both`, one ACL allows all operations
+/// and another denies READ.
 const TOPICS: [&str; 6] = ["read", "write", "describe", "hidden", "both", "team.a"];
 
 fn acl(host: Ipv4Addr, resource: (ResourceType, &str), operation: AclOperation) -> Acl {
@@ -49,7 +50,8 @@ fn acl(host: Ipv4Addr, resource: (ResourceType, &str), operation: AclOperation) 
     }
 }
 
-/// ACLs that give the operator full access and the guest limited access.
+/// Returns the test's ACLs, which give clients from the host `OPERATOR` full access and clients
+/// from the host `GUEST` limited access.
 fn acls() -> Vec<Acl> {
     use AclOperation as Op;
     use ResourceType::{Cluster, Group, Topic, TransactionalId};
@@ -105,7 +107,8 @@ pub(crate) fn run(pair: &mut Pair) {
     entries(pair);
 }
 
-/// Creates the topics while access is unrestricted, then the ACLs.
+/// Creates the test topics on Kafka and Keld while access is still unrestricted, and then creates
+/// the ACLs.
 fn operator(pair: &mut Pair) {
     let topics = || TOPICS.iter().map(|name| topic(name, 1)).collect();
     pair.ask_then("topics", 7, |_| create(topics()), keep_ids);
@@ -494,7 +497,7 @@ fn administration(pair: &mut Pair) {
     pair.ask("refused", 3, |_| delete_all());
 }
 
-/// Describes and deletes ACLs as the operator.
+/// Compares how Kafka and Keld describe and delete ACLs for a client with full access.
 fn entries(pair: &mut Pair) {
     let on = |name: &str| AclFilter { name: Some(name.to_owned()), ..AclFilter::ALL };
     for name in ["read", "team.", CLUSTER_NAME, "nothing"] {

@@ -37,7 +37,8 @@ fn message(bytes: &[u8], version: i16) -> Step {
     (request.into(), version)
 }
 
-/// Sends all steps regardless of the responses.
+/// Returns a scripted client that sends the requests in `steps` in order, regardless of the
+/// broker's responses.
 fn recite<const COUNT: usize>(steps: [Step; COUNT]) -> Talk {
     let mut steps = steps.into_iter();
     Box::new(move |_| steps.next())
@@ -61,7 +62,8 @@ fn mechanisms(pair: &mut Pair) {
     }
 }
 
-/// Requests that are invalid in the current authentication state.
+/// Compares how Kafka and Keld respond to requests that are not allowed at the current stage of
+/// SASL authentication.
 fn out_of_turn(pair: &mut Pair) {
     let others: [Step; 7] = [
         (wire::MetadataRequest::default().into(), 9),
@@ -134,7 +136,7 @@ fn scram(pair: &mut Pair) {
     }
 }
 
-/// A client that follows the SCRAM protocol.
+/// Returns a scripted client that performs a correct SCRAM exchange with the credentials `login`.
 fn answering(hash: ScramHash, login: ClientCredentials) -> Talk {
     let (mut client, first) = ClientExchange::begin(login, "fyko+d2lbbFgONRv9qkxdawL");
     let mut opening = vec![message(&first, 2), handshake(hash.mechanism(), 1)];

@@ -19,7 +19,7 @@ use keld_wire::{ApiKey, Response, Str};
 
 type Heartbeat = ConsumerGroupHeartbeatRequest;
 
-/// The heartbeat of a joining member.
+/// Builds the ConsumerGroupHeartbeat request with which `member` joins `group`.
 fn joining(group: &str, member: &str) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),
@@ -31,7 +31,7 @@ fn joining(group: &str, member: &str) -> Heartbeat {
     }
 }
 
-/// A heartbeat that contains only the member's epoch.
+/// Builds a ConsumerGroupHeartbeat request that reports only the member's epoch, and no changes.
 fn reporting(group: &str, member: &str, epoch: i32) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),

@@ -11,8 +11,8 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Response fields that depend on the machine or the clock. Between Kafka and Keld, only whether
-/// they are set is compared.
+/// The names of response fields whose values depend on the machine or the clock. The test compares
+/// only whether Kafka and Keld both set them, not their values.
 const SIGN_ONLY: [&str; 12] = [
     "total_bytes",
     "usable_bytes",
@@ -36,7 +36,7 @@ const SILENCE: Duration = Duration::from_secs(8);
 pub(crate) struct Side {
     pub(crate) node: TestNode,
     connection: Option<Connection>,
-    /// The client's source address.
+    /// The local IP address from which the test connects to the broker.
     host: Ipv4Addr,
     correlation_id: i32,
     /// The port of the SASL listener, if there is one.
@@ -46,12 +46,13 @@ pub(crate) struct Side {
     numbers: BTreeMap<String, i64>,
 }
 
-/// A request and its version.
+/// A Kafka protocol request and the API version with which to send it.
 pub(crate) type Step = (Request, i16);
-/// Builds the next request of a conversation from the previous response.
+/// A scripted client: a closure that builds the next request from the previous response, or returns
+/// `None` when it is done.
 pub(crate) type Talk = Box<dyn FnMut(Option<&Response>) -> Option<Step>>;
 
-/// The outcome of a request.
+/// How a broker reacted to a test request: it responded, closed the connection or stayed silent.
 #[derive(PartialEq, Debug)]
 enum Outcome {
     Answer(BTreeMap<String, String>),
@@ -177,7 +178,8 @@ impl Side {
         });
     }
 
-    /// Sends raw bytes on a new connection and reads the outcome.
+    /// Sends raw `bytes` to the broker on a new connection, and returns how the broker reacted.
+    /// With `finish`, it closes the write half after sending.
     fn raw(&self, bytes: &[u8], finish: bool) -> Outcome {
         let mut connection = Connection::open(&self.node.bootstrap())
             .unwrap_or_else(|error| panic!("connect: {error}"));
@@ -197,7 +199,8 @@ impl Side {
         }
     }
 
-    /// Runs a conversation on a new connection to the SASL listener until either side ends it.
+    /// Runs the scripted client `talk` on a new connection to the SASL listener, until the script
+    /// ends or the broker closes the connection.
     fn converse(&self, mut talk: Talk) -> Vec<(String, Outcome)> {
         let address = format!("127.0.0.1:{}", self.login_port);
         let mut connection =
@@ -226,7 +229,8 @@ impl Side {
         outcomes
     }
 
-    /// The fields of a response, with broker-specific values replaced by names.
+    /// Flattens a response into a map of its fields. Values that the broker generated, such as IDs,
+    /// are replaced by symbolic names so that Kafka and Keld can be compared.
     fn fields(&self, response: &Response) -> BTreeMap<String, String> {
         let mut debug = format!("{response:#?}");
         for (name, value) in &self.texts {
@@ -356,7 +360,7 @@ impl Pair {
         }
     }
 
-    /// Reconnects from another local address.
+    /// Reconnects to both brokers from the local IP address `host`.
     pub(crate) fn come_from(&mut self, host: Ipv4Addr) {
         for side in [&mut self.keld, &mut self.kafka] {
             side.host = host;
@@ -364,7 +368,7 @@ impl Pair {
         }
     }
 
-    /// How many requests were compared so far.
+    /// How many requests have been sent to both Kafka and Keld and compared so far.
     pub(crate) fn requests(&self) -> usize {
         self.requests
     }
@@ -374,12 +378,13 @@ impl Pair {
         [&mut self.keld, &mut self.kafka]
     }
 
-    /// Number of unexpected field differences so far.
+    /// How many response fields have differed unexpectedly between Kafka and Keld so far.
     pub(crate) fn faults(&self) -> usize {
         self.unexplained.len()
     }
 
-    /// Number of responses that differed, deliberately or not.
+    /// How many responses have differed between Kafka and Keld, including the deliberate
+    /// differences.
     pub(crate) fn differences(&self) -> usize {
         self.different
     }
@@ -450,7 +455,8 @@ impl Pair {
         self.ask(name, version, build);
     }
 
-    /// Sends a request that has no response. The connection must stay usable.
+    /// Sends Kafka and Keld a request that gets no response. The connections must stay usable
+    /// afterwards.
     pub(crate) fn tell<R: Into<Request>>(&mut self, version: i16, build: impl Fn(&Side) -> R) {
         self.requests += 1;
         for side in [&mut self.keld, &mut self.kafka] {
@@ -463,7 +469,8 @@ impl Pair {
         }
     }
 
-    /// Runs the same conversation with both SASL listeners and compares each response.
+    /// Runs the same scripted client against the SASL listeners of Kafka and Keld, and compares
+    /// each response.
     pub(crate) fn converse(&mut self, name: &str, talk: impl Fn() -> Talk) {
         let [ours, theirs] = [self.keld.converse(talk()), self.kafka.converse(talk())];
         for ((label, one), (_, other)) in ours.iter().zip(&theirs) {
@@ -472,8 +479,8 @@ impl Pair {
         }
     }
 
-    /// Sends raw bytes to each broker on a new connection and compares the outcomes. A valid
-    /// request must succeed afterwards. `finish` signals that nothing more will be sent.
+    /// Sends raw `bytes` to Kafka and Keld on new connections, and compares how they react. A valid
+    /// request must succeed afterwards. With `finish`, the write half is closed after sending.
     pub(crate) fn raw(&mut self, name: &str, bytes: &[u8], finish: bool) {
         self.requests += 1;
         let label = format!("raw {name}");
@@ -524,7 +531,8 @@ impl Pair {
         }
     }
 
-    /// Stops both brokers and returns the report.
+    /// Stops the Kafka and Keld brokers, and returns the report of the differences between their
+    /// responses.
     pub(crate) fn finish(self) -> Report {
         Report {
             requests: self.requests,

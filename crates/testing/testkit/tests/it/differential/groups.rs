@@ -267,7 +267,8 @@ fn bad_joins(pair: &mut Pair) {
     });
 }
 
-/// Requests from a live member and from unknown members.
+/// Compares how Kafka and Keld respond to group requests from an active member and from unknown
+/// members.
 fn members(pair: &mut Pair) {
     let group = "live";
     pair.ask_then("id", 9, |_| join(9, group, Str::default()), keep_member);

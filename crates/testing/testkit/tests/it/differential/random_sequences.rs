@@ -40,7 +40,7 @@ impl History<'_> {
         of[self.dice.below(of.len())]
     }
 
-    /// A random subscription: both topics, one or none.
+    /// Returns a random topic subscription: both test topics, one of them or none.
     fn topics(&mut self) -> Vec<Str> {
         let both = TOPICS.map(|(name, _)| Str::from(name));
         match self.dice.below(8) {
@@ -111,7 +111,7 @@ fn as_number<'a>(side: &Side, assigned: impl Iterator<Item = (Uuid, &'a [i32])>)
     number
 }
 
-/// Decodes a bit mask into the partitions of each topic.
+/// Decodes the bit mask `number` into the assigned partitions of each of the two test topics.
 fn partitions_of(side: &Side, number: i64) -> Vec<(Uuid, Vec<i32>)> {
     let each = TOPICS.iter().enumerate().map(|(place, (name, count))| {
         let has = |partition: &i32| number >> (8 * place + *partition as usize) & 1 == 1;

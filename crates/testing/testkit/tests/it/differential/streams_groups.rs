@@ -35,7 +35,8 @@ fn topology(subtopologies: Vec<Subtopology>) -> Option<Topology> {
     Some(Topology { epoch: 0, subtopologies, ..Topology::default() })
 }
 
-/// The heartbeat of a joining member that reads `records`.
+/// Builds the StreamsGroupHeartbeat request with which `member` joins `group`, with a topology that
+/// reads the topic `records`.
 fn joining(group: &str, member: &str) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),
@@ -50,7 +51,7 @@ fn joining(group: &str, member: &str) -> Heartbeat {
     }
 }
 
-/// A heartbeat that contains only the member's epoch.
+/// Builds a StreamsGroupHeartbeat request that reports only the member's epoch, and no changes.
 fn reporting(group: &str, member: &str, epoch: i32) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),

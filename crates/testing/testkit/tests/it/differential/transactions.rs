@@ -33,8 +33,8 @@ use keld_wire::{ApiKey, Records, Response, Str};
 /// The topic for all transaction requests.
 const TOPIC: &str = "transacted";
 
-/// The last Produce version with which a producer adds partitions to its transaction explicitly.
-/// `END_ANNOUNCED` is the same for EndTxn.
+/// The last Produce version with which a producer must add partitions to its transaction
+/// explicitly, using AddPartitionsToTxn. `END_ANNOUNCED` is the corresponding EndTxn version.
 const PRODUCE_ANNOUNCED: i16 = 11;
 const END_ANNOUNCED: i16 = 4;
 
@@ -137,7 +137,8 @@ pub(crate) fn end(side: &Side, id: &str, committed: bool) -> EndTxnRequest {
     }
 }
 
-/// One batch of one record to partition 0, whose sequence begins at `sequence`.
+/// Builds a transactional Produce request with one record for partition 0, which has the sequence
+/// number `sequence`.
 fn write(side: &Side, id: &str, sequence: i32) -> ProduceRequest {
     let (producer, epoch) = producer(side);
     let mut builder = BatchBuilder::new(Compression::None).transactional(true);
@@ -204,7 +205,8 @@ fn fetch(isolation_level: i8) -> FetchRequest {
     }
 }
 
-/// Waits until every partition of a transaction has its marker.
+/// Waits until the commit or abort marker of transaction `id` has been written to all its
+/// partitions.
 fn settle(pair: &mut Pair, id: &str) {
     pair.ask_until(
         "settled",
@@ -499,8 +501,8 @@ fn offsets(pair: &mut Pair) {
     pair.ask("as before", 9, |_| committed(group, true));
 }
 
-/// Sends WriteTxnMarkers as a client. It uses the coordinators' current epoch, because a later one
-/// would fence them.
+/// Compares how Kafka and Keld handle WriteTxnMarkers from a client. The requests use the current
+/// coordinator epoch, because a higher one would fence the real transaction coordinators.
 fn markers(pair: &mut Pair) {
     let id = "marked";
     let marker =

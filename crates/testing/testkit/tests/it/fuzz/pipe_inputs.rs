@@ -11,7 +11,7 @@ fn texts(samples: &[&str]) -> Vec<Vec<u8>> {
     samples.iter().map(|sample| sample.as_bytes().to_vec()).collect()
 }
 
-/// Serializes an event and returns its level.
+/// Serializes a log event, and returns its log level.
 fn written(event: Event) -> String {
     let item = event.into_item(NOW_NS / 1_000_000);
     assert!(item.bytes().is_some());

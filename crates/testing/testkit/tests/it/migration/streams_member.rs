@@ -12,7 +12,8 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Joins the group and waits for the tasks of the topic's partitions.
+    /// Joins the streams group `group` with a topology that reads `topic`, and waits until the
+    /// member is assigned active tasks.
     pub(super) fn joined(node: &TestNode, group: &str, topic: &str) -> Self {
         let mut worker = Self { group: group.into(), topic: topic.into(), epoch: 0 };
         eventually("the member has tasks", || {
@@ -24,7 +25,8 @@ impl Worker {
         worker
     }
 
-    /// Asserts that the new coordinator knows the member and keeps its assignment.
+    /// Asserts that after the migration the group coordinator still knows this streams group member
+    /// and keeps its assignment.
     pub(super) fn goes_on(&self, node: &TestNode) {
         let answer = eventually("the member is known", || self.report(node));
         assert!(answer.member_epoch == self.epoch && answer.active_tasks.is_none(), "{answer:?}");

@@ -12,7 +12,8 @@ use std::net::TcpStream;
 /// The size of an oversized test record, which exceeds `max.message.bytes` of the test's topics.
 const LARGE_BYTES: usize = 20_000;
 
-/// Waits until the pipe's topic has the two small events, and its dead-letter topic the whole large one.
+/// Waits until the pipe's output topic has the test's two small events, and its dead-letter topic
+/// has the oversized event untruncated.
 #[track_caller]
 fn await_outcome(node: &TestNode, pipe: &str) {
     let messages = |topic: &str| {

@@ -37,7 +37,8 @@ const COLUMNS: [(&str, &str); 19] = [
 
 const TABLES: [&str; 2] = ["plain", "whole"];
 
-/// Waits for `count` records, and returns the fields that consumers rely on.
+/// Waits until `topic` has `count` change events, and returns the fields of each that consumers
+/// rely on.
 fn told(node: &TestNode, topic: &str, count: usize) -> Vec<Value> {
     let lines = eventually_within(&format!("{count} records in {topic}"), PATIENCE, || {
         let lines = try_read(node, topic, "%k\t%s\n")?;

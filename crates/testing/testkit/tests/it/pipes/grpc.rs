@@ -11,7 +11,8 @@ use std::process::Command;
 
 const TOKEN: &str = "very-secret";
 
-/// The result of each kind of gRPC call.
+/// Runs `grpc_calls.py`, which makes each kind of gRPC call to the addresses `at`, and returns the
+/// results as JSON.
 fn calls(at: &[String], authority: &Path) -> Value {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let mut command = Command::new(python);

@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// A Python process that queries tables and runs an S3 server.
+/// A Python process that queries Iceberg tables and runs an S3 server for the test.
 struct Reader {
     child: Child,
     input: ChildStdin,
@@ -53,8 +53,8 @@ impl Reader {
     }
 }
 
-/// The number of rounds in which the test produces records. Records in the second half of the
-/// rounds have one more field.
+/// The number of times that the test produces a group of records. Records in the second half of
+/// these groups have one more field.
 const ROUNDS: usize = 10;
 const RECORDS: usize = 400;
 

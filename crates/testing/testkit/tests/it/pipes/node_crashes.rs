@@ -17,8 +17,9 @@ use std::thread;
 /// The number of lines that the test writes to its log file between two rotations.
 const ROTATION: u64 = 1500;
 
-/// Writes numbered lines and rotates the file until `is_over`. Returns the line count. `copied`
-/// counts delivered lines, so that some lines are always in flight, but not too many.
+/// Writes numbered lines to a log file and rotates it, until `is_over` is set. Returns the number
+/// of lines. `copied` returns how many lines the pipe has delivered, and the writer stays a few
+/// files ahead of it.
 fn write_lines(folder: &Path, copied: impl Fn() -> usize, is_over: &AtomicBool) -> u64 {
     let path = folder.join("shop.log");
     let (mut number, mut rotation) = (0, 0);
@@ -38,7 +39,8 @@ fn write_lines(folder: &Path, copied: impl Fn() -> usize, is_over: &AtomicBool) 
     number
 }
 
-/// Stops the load on drop, even if the test fails.
+/// A guard that sets the stop flag of the test's writer threads when dropped, even if the test
+/// fails.
 struct Over<'a>(&'a AtomicBool);
 
 impl Drop for Over<'_> {

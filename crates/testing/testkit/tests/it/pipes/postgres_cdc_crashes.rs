@@ -7,7 +7,8 @@ use keld_testkit::eventually;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Number of initial rows, and of later rounds of changes.
+/// The number of rows that the PostgreSQL table starts with. `ROUNDS` is how many rounds of changes
+/// follow.
 const ROWS: usize = 3000;
 const ROUNDS: usize = 30;
 

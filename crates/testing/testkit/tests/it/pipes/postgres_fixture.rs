@@ -41,8 +41,8 @@ impl Database {
         database
     }
 
-    /// A command for one of PostgreSQL's programs on this data directory. They refuse to run as
-    /// root.
+    /// Builds a command that runs the PostgreSQL program `name` on this database's data directory.
+    /// PostgreSQL's programs refuse to run as root.
     fn program(&self, name: &str) -> Command {
         let path = self.programs.join(name);
         let mut command = if rustix::process::getuid().is_root() {

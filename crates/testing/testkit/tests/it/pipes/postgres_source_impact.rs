@@ -23,7 +23,8 @@ impl Fixture {
         Self { node: node(directories[1].path()), database, _directories: directories }
     }
 
-    /// Waits until a topic has exactly these events, each as its operation and the row's `id`.
+    /// Waits until `topic` has exactly the change events in `expected`. Each event is written as
+    /// its Debezium operation code and the row's `id`.
     #[track_caller]
     fn await_events(&self, topic: &str, expected: &str) {
         eventually(&format!("{topic} has {expected}"), || {

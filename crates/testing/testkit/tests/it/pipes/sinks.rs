@@ -20,7 +20,8 @@ use std::thread;
 /// in its body.
 type Asked = (String, Vec<Value>);
 
-/// Reads one request and responds.
+/// Reads one HTTP request from `stream`, sends the response that `answer` builds from the body's
+/// JSON values, and returns the request.
 fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked> {
     let mut reader = BufReader::new(stream);
     let (mut head, mut length) = (String::new(), 0);
@@ -96,7 +97,7 @@ fn a_sink_that_fails_gets_everything_and_what_it_refuses_is_kept() {
     assert!(!node.output().contains("very-secret"));
 }
 
-/// Stops the receiver on drop, even if the test fails.
+/// A guard that stops the test's HTTP server when dropped, even if the test fails.
 struct Over<'a> {
     is_over: &'a AtomicBool,
     at: SocketAddr,
@@ -113,7 +114,8 @@ impl Drop for Over<'_> {
 /// Total number of records sent.
 const MANY: i64 = 3000;
 
-/// Sends the numbers 0 to 39. A transform drops 7 and the receiver rejects 13. Returns the topic.
+/// Sends the numbers 0 to 39 through an `http` sink pipe. A transform drops 7, and the test's HTTP
+/// server rejects 13. Returns the name of the pipe's input topic.
 fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> String {
     let topic = unique("out");
     keld(node, &["topic", "create", &topic], "").expect("made");
@@ -167,7 +169,7 @@ fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> St
     topic
 }
 
-/// Number of documents, one of which is invalid.
+/// The number of documents that the test sends to OpenSearch. One of them is invalid.
 const DOCUMENTS: usize = 600;
 
 #[test]

@@ -15,10 +15,12 @@ const PAIRS: u64 = 10_000;
 const PRIMITIVES: [&str; 8] =
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
-/// Generates schemas from a small set of names, so that pairs are often related.
+/// A generator of random Avro schemas. It draws from a small set of names, so that two generated
+/// schemas are often similar.
 struct Maker<'a> {
     random: &'a mut Seeded,
-    /// Names that are already defined and can be referenced.
+    /// The names of the Avro types that the generated schema has already defined, and may therefore
+    /// reference.
     defined: Vec<String>,
 }
 
@@ -136,7 +138,8 @@ fn schema(random: &mut Seeded) -> String {
     Maker { random, defined: Vec::new() }.schema(4).to_string()
 }
 
-/// Apache Avro's result for each input line.
+/// Passes `lines` to a Java program that uses Apache Avro as the reference implementation, and
+/// returns its result for each line.
 fn ask(lines: &[String]) -> Vec<String> {
     let (jars, classes) =
         (setup::avro_jars().expect("Avro"), setup::avro_oracle().expect("the oracle"));

@@ -4,14 +4,16 @@ use super::{call, node_with_registry, registry};
 use keld_testkit::Serializer;
 use serde_json::{Value, json};
 
-/// The drivers that have `confluent_write` and `confluent_read`, by language.
+/// The serializer libraries whose test programs support the commands `confluent_write` and
+/// `confluent_read`, each with its programming language.
 const DRIVERS: [(&str, Serializer); 3] = [
     ("python", Serializer::ConfluentPython),
     ("go", Serializer::FranzGo),
     ("javascript", Serializer::KafkaJs),
 ];
 
-/// For each format: the reference's name, its schema, and a schema whose `mail` is tagged `PII`.
+/// The test schemas for each schema format. Each entry has the format, the name of a referenced
+/// schema, that schema's text, and a referring schema whose field `mail` is tagged `PII`.
 const SCHEMAS: [(&str, &str, &str, &str); 3] = [
     (
         "avro",

@@ -7,7 +7,7 @@ use serde_json::Value;
 pub(super) struct Proxy {
     pub(super) node: TestNode,
     pub(super) address: String,
-    /// The path of the cluster in the v3 API.
+    /// The URL path of the cluster resource in version 3 of the REST Proxy API.
     pub(super) v3: String,
 }
 
@@ -21,13 +21,15 @@ impl Proxy {
         proxy
     }
 
-    /// Runs a `keld` command whose arguments contain no spaces.
+    /// Runs `keld` with the arguments in `line`, which is split at spaces, and with `input` on
+    /// standard input.
     #[track_caller]
     pub(super) fn keld(&self, line: &str, input: &str) -> String {
         keld(&self.node.bootstrap(), &line.split(' ').collect::<Vec<_>>(), input)
     }
 
-    /// Sends `METHOD PATH` in a v2 embedded format, and returns the status and the body's text.
+    /// Sends the REST Proxy request `request`, written as `METHOD PATH`, with the content type of
+    /// the v2 embedded format `format`. Returns the response's status and body text.
     #[track_caller]
     pub(super) fn send_text(&self, request: &str, format: &str, body: &str) -> (u16, String) {
         let media_type = format!("application/vnd.kafka.{format}.v2+json");
@@ -49,7 +51,7 @@ impl Proxy {
         serde_json::from_str(&response).unwrap_or(Value::Null)
     }
 
-    /// Like [`Self::send`], in the JSON format.
+    /// Sends a REST Proxy request like [`Self::send`], using the `json` embedded format.
     #[track_caller]
     pub(super) fn json(&self, request: &str, body: &Value, status: u16) -> Value {
         self.send(request, "json", body, status)

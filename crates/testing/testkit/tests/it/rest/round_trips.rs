@@ -37,7 +37,8 @@ impl Random {
         choices[self.below(choices.len() as u64) as usize]
     }
 
-    /// A number other than zero, with extremes and short numbers as likely as long ones.
+    /// Returns a random non-zero `u64`. It favours boundary values and numbers with few significant
+    /// bits, which a uniform choice would rarely produce.
     fn bits(&mut self) -> u64 {
         let shortened = self.next() >> self.below(64);
         let choices = [self.next(), shortened, shortened, u64::MAX, 1 << 63, u64::MAX >> 1];
@@ -58,7 +59,8 @@ impl Random {
         (0..=self.below(6)).map(|_| self.pick(&letters)).collect()
     }
 
-    /// Any text that JSON's grammar calls a number, with up to `exponent_digits` in its exponent.
+    /// Returns the text of a random valid JSON number, with up to `exponent_digits` digits in its
+    /// exponent.
     fn json_number(&mut self, exponent_digits: u64) -> String {
         let integer = format!("{}{}", 1 + self.below(9), self.digits(40));
         let fraction = format!(".{}", self.digits(30));
@@ -234,8 +236,8 @@ impl Message {
     }
 }
 
-/// The fields of a message by number, without the choices that an encoder is free to make: field
-/// order, packing, and whether a default value is written.
+/// The fields of a Protobuf message by field number, normalized for comparison. Field order,
+/// packing and whether a default value is written make no difference.
 type Fields = BTreeMap<u64, Vec<Field>>;
 
 #[derive(PartialEq, Debug)]
@@ -251,7 +253,8 @@ fn read_varint(bytes: &mut &[u8]) -> u64 {
     digits.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f))
 }
 
-/// Decodes a `Sample`, or one of the flat messages inside it.
+/// Decodes the Protobuf test message `Sample` if `is_sample` is true, or else one of the flat
+/// messages that it contains.
 fn decode_message(mut bytes: &[u8], is_sample: bool) -> Fields {
     let mut fields = Fields::new();
     while !bytes.is_empty() {
@@ -286,7 +289,8 @@ fn decode_message(mut bytes: &[u8], is_sample: bool) -> Fields {
     fields
 }
 
-/// Splits a value in the binary format into its wire-format header and its fields.
+/// Decodes a record value in the REST Proxy's `binary` format, a Base64 JSON string. Returns its
+/// Confluent wire format header and its Protobuf fields.
 fn decode_record(json: &str) -> (Vec<u8>, Fields) {
     let bytes = base64::decode(json.trim_matches('"')).expect("base64");
     (bytes[..6].to_vec(), decode_message(&bytes[6..], true))

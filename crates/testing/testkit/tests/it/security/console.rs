@@ -57,7 +57,7 @@ fn log_in(visitor: &mut Visitor, user: &str, password: &str) {
     visitor.press("Log in");
 }
 
-/// Logs out and resets the console to its first page.
+/// Logs out of the web console, and returns the browser to the console's start page.
 fn log_out(visitor: &mut Visitor) {
     visitor.act("press", json!({ "name": "Log out", "within": "#side" }));
     visitor.see("Use your Kafka username and password");
@@ -66,7 +66,8 @@ fn log_out(visitor: &mut Visitor) {
     visitor.go("");
 }
 
-/// A super user creates a user, a role and ACLs, checks that they apply, and removes them.
+/// Tests that a super user can create a user, a role and ACLs in the web console, that they take
+/// effect, and that they can be removed.
 fn govern(visitor: &mut Visitor, bootstrap: &str) {
     let rights = || keld(bootstrap, &["acl", "list"], "");
     let before = rights();

@@ -7,7 +7,8 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::thread;
 
-/// A fragment of each command that lists state, and the text that its output must contain.
+/// The expected output of the listing commands in the security manual. Each entry has a fragment
+/// that identifies a command, and the strings that its output must contain.
 const SHOWN: [(&str, &[&str]); 5] = [
     ("keld acl list", &["anna", "bob", "eve"]),
     ("keld role list", &["billing", "anna", "accounting"]),
@@ -16,7 +17,7 @@ const SHOWN: [(&str, &[&str]); 5] = [
     ("anna.properties --describe", &["User:anna", "User:bob"]),
 ];
 
-/// The text of the authentication pages and of the authorization pages.
+/// Returns the text of the manual's authentication pages and that of its authorization pages.
 fn parts() -> (String, String) {
     let read = |page: &str| {
         let path = setup::tests_directory().join(format!("../docs/security/{page}.md"));
@@ -31,8 +32,8 @@ fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
     text.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
-/// In each section with settings, the first block configures a node and the second a client, which
-/// must authenticate.
+/// Tests the settings in the security manual. In each section, the first code block configures a
+/// node and the second a client, which must then authenticate successfully.
 #[test]
 fn the_settings_of_the_manual_work() {
     let (protection, _) = parts();
@@ -53,7 +54,8 @@ fn the_settings_of_the_manual_work() {
     });
 }
 
-/// Starts one node with all settings of the authorization pages, and runs their commands in order.
+/// Starts one node with all settings from the manual's authorization pages, and runs the commands
+/// on those pages in order.
 #[test]
 fn the_commands_of_the_manual_work() {
     let (_, rights) = parts();

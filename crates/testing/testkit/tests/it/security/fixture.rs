@@ -21,7 +21,7 @@ pub(super) struct SecuredNode {
     pub(super) issuer: Issuer,
 }
 
-/// Runs the binary, and returns whether it succeeded and all its output.
+/// Runs `keld` with `arguments`, and returns whether it succeeded and all its output.
 pub(super) fn keld(arguments: &[&str]) -> (bool, String) {
     let binary = setup::keld_binary().expect("the binary");
     let output = Command::new(binary).args(arguments).output().expect("it runs");
@@ -48,7 +48,8 @@ impl SecuredNode {
         Self::start_with(&[])
     }
 
-    /// Starts with additional options, in which `{certs}` expands to the certificate directory.
+    /// Starts a secured test node with additional `options`, in whose values `{certs}` expands to
+    /// the certificate directory.
     pub(super) fn start_with(options: &[(&str, &str)]) -> Self {
         let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
         let root = node.directory().display().to_string();
@@ -169,8 +170,8 @@ impl SecuredNode {
     }
 }
 
-/// Starts a node with settings from the guide, and lists its topics with the guide's client
-/// settings.
+/// Starts a node with the settings `node_s` from the security manual, and lists its topics with the
+/// manual's client settings `client_s`.
 pub(super) fn try_settings(node_s: &str, client_s: &str, certs: &str) {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let inner = free_port().expect("a port");
@@ -206,7 +207,7 @@ pub(super) fn try_settings(node_s: &str, client_s: &str, certs: &str) {
     });
 }
 
-/// An identity provider's keys, and a token that it signed.
+/// Returns the public keys (JWKS) of a test OAuth identity provider, and a token that it signed.
 pub(crate) fn provider() -> (String, String) {
     provider_of("1")
 }
@@ -217,7 +218,7 @@ pub(super) fn provider_of(key_id: &str) -> (String, String) {
     (issuer.keys(), issuer.token("anna"))
 }
 
-/// An identity provider with one key.
+/// A test OAuth identity provider that signs tokens with a single key.
 pub(super) struct Issuer {
     key_id: String,
     key: EcdsaKeyPair,
@@ -239,7 +240,7 @@ impl Issuer {
         json!({ "keys": [key] }).to_string()
     }
 
-    /// A token that is valid for an hour.
+    /// Returns a signed OAuth token for `user` that is valid for an hour.
     pub(super) fn token(&self, user: &str) -> String {
         self.token_until(user, keld_testkit::now_ms() / 1000 + 3600)
     }

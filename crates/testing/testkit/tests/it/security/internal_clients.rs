@@ -99,7 +99,8 @@ fn the_registry_and_the_audit_log_get_in_where_strangers_do_not() {
     assert!(lines.iter().any(|event| is_login(&event)), "{text}");
 }
 
-/// Runs `keld role` and `keld secure` with the node's credentials.
+/// Tests granting a role with `keld role` and `keld secure`, which authenticate with the node's own
+/// credentials on the listener `inner`.
 fn gives_a_role_to_strangers(node: &TestNode, inner: &str) {
     let config = node.directory().join("node.properties");
     let text = format!(

@@ -33,7 +33,8 @@ struct Provider {
 }
 
 impl Provider {
-    /// Creates a provider with the certificate and key in `file`.
+    /// Creates a mock OAuth identity provider that serves the JWKS `keys`, using the TLS
+    /// certificate and private key in `file`.
     #[expect(deprecated, reason = "key exchange against quantum computers is in aws-lc-rs only")]
     fn new(port: u16, file: &str, keys: String) -> Self {
         let text = fs::read_to_string(file).expect("a file");
@@ -85,7 +86,7 @@ impl Provider {
     }
 }
 
-/// Stops the provider on drop, even if the test fails.
+/// A guard that stops the mock OAuth identity provider when dropped, even if the test fails.
 struct Until<'a>(&'a Provider);
 
 impl Drop for Until<'_> {

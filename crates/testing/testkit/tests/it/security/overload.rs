@@ -26,7 +26,8 @@ const NODE_BYTES_MAX: u64 = 256 << 20;
 /// The default memory budget for requests, in bytes, on a node limited to `NODE_BYTES_MAX` of
 /// memory.
 const REQUEST_BYTES_MAX: &str = "67108864";
-/// Latency up to this value is acceptable, however low the baseline is.
+/// The request latency that the overload test always accepts, however low the latency was without
+/// load.
 const UNNOTICED: Duration = Duration::from_millis(25);
 
 fn rounds() -> usize {
@@ -71,7 +72,8 @@ impl Normal {
         Self { connection, request: frame(&request.into(), 9) }
     }
 
-    /// Measures p99 latency while `goes_on` holds, over at least 200 requests.
+    /// Measures the p99 request latency for as long as `goes_on` returns true, and over at least
+    /// 200 requests.
     fn slowest(&mut self, mut goes_on: impl FnMut() -> bool) -> Duration {
         let mut took = Vec::new();
         while took.len() < 200 || goes_on() {
@@ -85,7 +87,7 @@ impl Normal {
     }
 }
 
-/// The stop signal for the abusive clients.
+/// The signal that stops the clients that overload the node in this test.
 #[derive(Default)]
 struct End {
     /// Number of abusive clients that have started.
@@ -95,7 +97,7 @@ struct End {
 }
 
 impl End {
-    /// Calls `act` at short intervals until the stop signal.
+    /// Calls `act` at short intervals until the test signals the overloading clients to stop.
     fn wait(&self, mut act: impl FnMut()) {
         self.begun.fetch_add(1, Ordering::SeqCst);
         let mut has_come = self.has_come.lock().expect("nobody panicked");
@@ -110,7 +112,8 @@ impl End {
     }
 }
 
-/// Sends the stop signal on drop, even if the test fails.
+/// A guard that stops the clients that overload the node when it is dropped, even if the test
+/// fails.
 struct Until<'a>(&'a End);
 
 impl Drop for Until<'_> {
@@ -130,7 +133,7 @@ fn bomb() -> Bytes {
     builder.finish().expect("a batch")
 }
 
-/// Opens `count` connections that send `begun` and then stall.
+/// Opens `count` connections that each send the bytes `begun` and then stall.
 fn begin(address: &str, count: usize, begun: &[u8]) -> Vec<TcpStream> {
     let connect = |_| {
         let mut stream = TcpStream::connect(address).expect("connected");

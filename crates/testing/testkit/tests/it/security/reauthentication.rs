@@ -10,7 +10,7 @@ use keld_wire::messages::{
 use keld_wire::{Request, Response, encode_request, parse_response};
 use std::io::{self, ErrorKind};
 
-/// Session lifetime for PLAIN.
+/// The lifetime in milliseconds of a session that is authenticated with SASL/PLAIN.
 const LIFETIME_MS: i64 = 1500;
 
 /// Tolerance for the difference between the node's clock and the wall clock.

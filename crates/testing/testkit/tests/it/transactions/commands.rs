@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-/// Runs `keld`: standard output, or standard error when it fails.
+/// Runs `keld` with the arguments `words` against `node`. Returns its standard output, or its
+/// standard error as the error if it fails.
 pub(crate) fn keld(node: &TestNode, words: &[&str], stdin: &str) -> Result<String, String> {
     let binary = setup::keld_binary().unwrap_or_else(|error| panic!("{error:#}"));
     let mut command = Command::new(binary);
@@ -36,8 +37,8 @@ fn read_committed(node: &TestNode, topic: &str) -> String {
     keld(node, &words, "").expect("works")
 }
 
-/// Leaves a hanging transaction: a record that no coordinator knows about, as old clients could
-/// write.
+/// Creates a hanging transaction in `topic`. It writes a transactional record that no transaction
+/// coordinator knows about, as old clients could.
 fn leave_hanging(node: &TestNode, topic: &str) {
     let producer = BatchProducer {
         id: ProducerId::new(123_456),

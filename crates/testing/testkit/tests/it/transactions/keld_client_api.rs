@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const POLL: Duration = Duration::from_secs(1);
 
-/// A node of a cluster with this `transaction.version`.
+/// Starts a node whose cluster has the feature `transaction.version` at `level`.
 fn node(level: i16) -> TestNode {
     let broker = Broker::under_test();
     let mut node = TestNode::prepared(broker, NodeOptions::default()).expect("a directory");
@@ -55,8 +55,8 @@ async fn values(client: &Client, topic: &TopicName, count: usize) -> Vec<String>
     values
 }
 
-/// Copies records in transactions of up to seven, aborting and retrying every third. Then another
-/// producer with the same transactional ID takes over.
+/// Copies records in transactions of up to seven records each, and aborts and retries every third
+/// transaction. Then another producer with the same transactional ID takes over.
 async fn copy(client: Client) {
     let [from, to] = ["from", "to"].map(|stem| TopicName::new(unique(stem)));
     let admin = Admin::new(client.clone());

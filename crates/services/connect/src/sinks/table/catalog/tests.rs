@@ -31,8 +31,8 @@ where
     runtime.block_on(test(writer(), writer(), root.path().join("t"))).expect("the test passes");
 }
 
-/// Prepares a commit of one row at the time `second`, which keeps replaced snapshots for one
-/// second.
+/// Prepares an Iceberg commit that adds one row at the time `second`. The commit retains replaced
+/// snapshots for one second.
 fn prepare(table: &Table, second: i64) -> Commit {
     let mut columns = table.columns();
     let span = OffsetRange { partition: 0, first: second, next: second + 1 };

@@ -7,10 +7,12 @@ use keld_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRe
 use keld_wire::{Response, Str};
 
 type Heartbeat = ConsumerGroupHeartbeatRequest;
-/// Builds a request from broker-generated values.
+/// A closure that builds a heartbeat request for Kafka or Keld, using the IDs and epochs that this
+/// broker generated.
 type Build = Box<dyn Fn(&Side) -> Heartbeat>;
 
-/// Stores a member's last heartbeat result under `key`.
+/// Stores the member epoch and assignment from a successful ConsumerGroupHeartbeat response under
+/// `key`, for use in later requests.
 fn keep(side: &mut Side, response: &Response, key: &str) {
     let Response::ConsumerGroupHeartbeat(found) = response else { return };
     if !found.error_code.is_none() {

@@ -28,8 +28,8 @@ fn keep(side: &mut Side, response: &Response, key: &str) {
     }
 }
 
-/// Waits until the state of every share partition is initialized, which brokers do after they
-/// respond.
+/// Waits until Kafka and Keld have initialized the state of every share partition. Brokers do that
+/// asynchronously, after they have responded.
 fn begin(history: &mut History<'_>) {
     let group = Str::from(&*history.name);
     let all: usize =

@@ -11,10 +11,11 @@ use keld_wire::messages::{
 };
 use keld_wire::{Request, Response};
 
-/// Builds a request from broker-generated values.
+/// A closure that builds a request for Kafka or Keld, using the IDs and epochs that this broker
+/// generated.
 type Build<'a> = Box<dyn Fn(&Side) -> Request + 'a>;
 
-/// Waits until no commit or abort is in progress.
+/// Waits until neither Kafka nor Keld has a transaction commit or abort in progress.
 fn settle(history: &mut History<'_>) {
     let id = history.name.clone();
     for side in history.pair.sides() {
