@@ -536,7 +536,7 @@ fn part(word: &str) -> Result<Part, String> {
         ("key", false) => json(true),
         ("value" | "", false) => json(false),
         _ => {
-            let near = keld_config::nearest(name, PARTS);
+            let near = keld_types::nearest(name, PARTS);
             let near = near.map_or_else(
                 || format!("none of {}", PARTS.join(", ")),
                 |near| format!("not an operand; did you mean {near}?"),

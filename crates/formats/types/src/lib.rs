@@ -15,6 +15,7 @@ mod isolation;
 mod newtype;
 mod offset;
 mod principal;
+mod spelling;
 mod topic;
 mod uuid;
 
@@ -29,6 +30,7 @@ pub use injected_bug::InjectedBug;
 pub use isolation::IsolationLevel;
 pub use offset::Offset;
 pub use principal::{AuthMethod, Principal};
+pub use spelling::nearest;
 pub use topic::{
     InvalidTopicName, PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPartition,
 };
