@@ -12,7 +12,7 @@ use crate::error::ConfigError;
 use crate::listener::HostPort;
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::suggest::nearest;
+use keld_types::nearest;
 use crate::tls_sasl::{ConnectionProtection, is_protection};
 
 const PREFIX: &str = "keld.link.";
