@@ -14,7 +14,8 @@ fn main() {
     }
 }
 
-/// Links an empty library as the binary will be linked; GNU's `ld` does not know the flag.
+/// Tests whether the linker accepts `flag`, by linking an empty library the way the binary will be
+/// linked. GNU's `ld` does not know the flag that this build script passes.
 fn links_with(flag: &str) -> Option<()> {
     let mut rustc = Command::new(env::var_os("RUSTC")?);
     rustc.args(["/dev/null", "--crate-type=cdylib", "--crate-name=probe"]);

@@ -21,9 +21,9 @@ use crate::internal_client::own_client;
 const TOPIC: &str = "_keld_audit";
 /// The replication factor of the audit log topic, if there are enough brokers.
 const REPLICAS: usize = 3;
-/// Backoff after a failed write.
+/// The backoff after a failed write to the audit log.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// How long shutdown waits for pending events to be written.
+/// How long shutdown waits for pending audit events to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks before the node starts that the audit file is writable.
@@ -34,7 +34,7 @@ pub(crate) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     append(file, &[]).with_context(|| format!("keld.audit.file={}: cannot write", file.display()))
 }
 
-/// Starts a writer task for each configured destination.
+/// Starts a task that writes audit events for each configured destination: a file, a topic or both.
 pub(crate) fn start(node: &Node, env: &Env) {
     let Some(log) = node.audit() else { return };
     let config = node.config();
@@ -56,7 +56,7 @@ pub(crate) fn start(node: &Node, env: &Env) {
     }
 }
 
-/// Waits, up to a timeout, until all events so far are written.
+/// Waits until all audit events recorded so far are written, for at most `FLUSH_TIMEOUT`.
 pub(crate) async fn flush(node: &Node, env: &Env) {
     let Some(log) = node.audit() else { return };
     let deadline = env.clock.monotonic() + FLUSH_TIMEOUT;

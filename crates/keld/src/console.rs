@@ -4,7 +4,8 @@ use axum::Router;
 use keld_broker::Node;
 use keld_console::{About, Console, routes};
 
-/// The console's routes. `None` without the broker role, or if the console is disabled.
+/// Builds the HTTP routes of the web console. Returns `None` on a node without the broker role, or
+/// if the console is disabled.
 pub(crate) fn console(node: &Node) -> Option<Router> {
     let config = node.config();
     if !config.roles.broker || !config.console.is_enabled {

@@ -21,7 +21,8 @@ pub(crate) struct LocalNode {
     pub(crate) directory: PathBuf,
     pub(crate) port: u16,
     pub(crate) controller_port: u16,
-    /// Overrides of the built-in options.
+    /// Broker options, as name and value, that override the in-process node's built-in
+    /// configuration.
     pub(crate) options: Vec<(String, String)>,
 }
 
@@ -30,7 +31,7 @@ impl LocalNode {
         Address { host: Ipv4Addr::LOCALHOST.to_string(), port: self.port }
     }
 
-    /// Formats the directory if it is new, and starts the node.
+    /// Formats the node's data directory if it is new, and starts the node in this process.
     pub(crate) async fn start(&self, env: &Env) -> anyhow::Result<Roles> {
         let properties = self.properties();
         let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
@@ -106,7 +107,8 @@ pub(crate) fn properties(
     properties
 }
 
-/// `$XDG_DATA_HOME/keld/NAME`, else `~/.local/share/keld/NAME`, else below the temporary directory.
+/// Returns the default data directory for `name`: `$XDG_DATA_HOME/keld/NAME`, or else
+/// `~/.local/share/keld/NAME`, or else a path below the temporary directory.
 pub(crate) fn data_directory(name: &str) -> PathBuf {
     let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".local/share"));
     std::env::var_os("XDG_DATA_HOME")

@@ -20,7 +20,7 @@ use crate::otlp::Exporter;
 use crate::pipes::NodePipes;
 use crate::process_metrics::{Workers, process_metrics};
 
-/// The Prometheus text format that preceded OpenMetrics.
+/// The content type of the Prometheus text format that preceded OpenMetrics.
 const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The last line of an OpenMetrics exposition.
@@ -77,8 +77,8 @@ fn ready_text(troubled: &[(TopicPartition, String)]) -> String {
     lines.chain(["ready\n".to_owned()]).collect()
 }
 
-/// Responds with OpenMetrics if `Accept` allows it explicitly or is absent, and with plain text
-/// otherwise.
+/// Responds with the node's metrics. The format is OpenMetrics if the `Accept` header names it or
+/// is absent. For any other `Accept` header, it is the Prometheus text format.
 fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
     let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let (kind, format) = match accepted {
@@ -96,7 +96,8 @@ fn metrics(node: &Node, headers: &HeaderMap, others: String) -> Response {
     ([(header::CONTENT_TYPE, kind)], format!("{before}{others}{end}")).into_response()
 }
 
-/// Metrics under Kafka's names, for existing Kafka dashboards.
+/// Responds with the node's metrics under Apache Kafka's metric names, for existing Kafka
+/// dashboards.
 fn kafka_metrics(node: &Node, query: Option<&str>, others: &str) -> Response {
     let has_partitions = query != Some("partitions=false");
     let text = node.kafka_metrics(has_partitions) + &process_metrics() + others;

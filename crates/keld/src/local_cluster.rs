@@ -32,7 +32,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// lost its quorum.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Interval between checks of the processes or the cluster.
+/// The interval between status checks of a local cluster or of its node processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Number of log lines shown of a node that has exited.
@@ -41,7 +41,7 @@ const LAST_LINES: usize = 5;
 const OPTION_HTTP: &str = "keld.http.listeners";
 const OPTION_REGISTRY: &str = "keld.registry.listeners";
 
-/// A cluster that has not been started yet.
+/// A cluster of node processes on this machine that has not been started yet.
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
     directory: PathBuf,
@@ -60,7 +60,7 @@ struct NodeProcess {
     ended: Option<ExitStatus>,
 }
 
-/// A node's directory.
+/// The directory that holds the files of one node of a local cluster.
 #[derive(Debug)]
 struct NodeDirectory(PathBuf);
 
@@ -190,7 +190,8 @@ impl LocalCluster {
         Ok(processes)
     }
 
-    /// The cluster id of existing data, if there is any.
+    /// Returns the cluster ID stored in the nodes' existing data directories, or `None` if there is
+    /// no such data.
     fn cluster_id(&self) -> anyhow::Result<Option<String>> {
         let path = NodeDirectory(self.directory.join("node-1")).data().join("meta.properties");
         if !path.exists() {
@@ -271,7 +272,8 @@ impl LocalCluster {
 }
 
 impl NodeProcess {
-    /// Returns the exit status once, when the process is first seen to have exited.
+    /// Checks whether the node's process has exited. Only the first call that sees the exit returns
+    /// the exit status; all other calls return `None`.
     fn poll_exit(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         if self.ended.is_some() {
             return Ok(None);
@@ -287,7 +289,7 @@ impl NodeProcess {
     }
 }
 
-/// Reports nodes that exit, and completes when all have.
+/// Prints a message for each node process that exits, and completes when all have exited.
 async fn watch(env: &Env, processes: &mut [NodeProcess]) {
     loop {
         for process in &mut *processes {
@@ -306,7 +308,8 @@ async fn watch(env: &Env, processes: &mut [NodeProcess]) {
     }
 }
 
-/// Closes every node's standard input and waits for the processes. Slow ones are killed.
+/// Stops the node processes by closing their standard input, and waits for them to exit. Processes
+/// that take too long are killed.
 async fn stop_all(env: &Env, processes: &mut [NodeProcess]) {
     for process in &mut *processes {
         process.child.stdin = None;

@@ -35,7 +35,7 @@ pub(crate) fn start_for_commands() {
     tracing_subscriber::registry().with(lines.with_filter(shown)).try_init().ok();
 }
 
-/// Formats events as `warning: text name=value`.
+/// Formats `tracing` events for CLI commands, as in `warning: text name=value`.
 struct CliFormat;
 
 impl<S, N> FormatEvent<S, N> for CliFormat
@@ -60,7 +60,7 @@ where
     }
 }
 
-/// A log that is kept in memory.
+/// This process's own log output, captured in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Captured(Arc<Mutex<Vec<u8>>>);
 

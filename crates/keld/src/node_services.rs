@@ -18,7 +18,7 @@ pub(crate) struct Roles {
     pub(crate) health: Vec<SocketAddr>,
     /// Addresses of the schema registry.
     pub(crate) registry: Vec<SocketAddr>,
-    /// The pipes that run on this node.
+    /// The pipes (built-in connectors) that run on this node.
     pub(crate) pipes: NodePipes,
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn start(
     Ok(Roles { node, health, registry, pipes })
 }
 
-/// Stops the pipes, flushes the audit log, and then stops the node.
+/// Stops the node's pipes (built-in connectors), flushes the audit log, and then stops the node.
 pub(crate) async fn stop(node: &Arc<Node>, pipes: &NodePipes, env: &Env) {
     pipes.stop().await;
     audit::flush(node, env).await;

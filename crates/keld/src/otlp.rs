@@ -25,7 +25,7 @@ use settings::{Settings, Signal};
 const SPANS_MAX: usize = 512;
 const SPAN_BATCH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Maximum number of response bytes to read.
+/// The maximum number of bytes to read of a response from the OpenTelemetry collector.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// The counters of OpenTelemetry exports for either metrics or traces.
@@ -36,7 +36,8 @@ struct Counts {
     dropped: AtomicU64,
 }
 
-/// The counters for metrics and for traces. Empty if no collector is configured.
+/// The handle to a node's OpenTelemetry export, which holds the export counters for metrics and for
+/// traces. It holds `None` if no collector is configured.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exporter(Option<Arc<(Counts, Counts)>>);
 
@@ -47,11 +48,12 @@ struct Sender {
     head: String,
     timeout: Duration,
     what: &'static str,
-    /// The backoff state, while exports are failing.
+    /// The retry backoff while exports to the OpenTelemetry collector are failing. `None` while
+    /// they succeed.
     failures: Option<RestartBackoff>,
 }
 
-/// The outcome of an export request.
+/// The outcome of one export request to the OpenTelemetry collector.
 enum ExportOutcome {
     Accepted,
     /// The OpenTelemetry collector rejected the export request permanently, so it is not retried.
@@ -60,7 +62,7 @@ enum ExportOutcome {
     Retriable,
 }
 
-/// Starts exporting if a collector is configured.
+/// Starts exporting metrics and traces over OTLP, if an OpenTelemetry collector is configured.
 pub(crate) async fn start(
     node: &Arc<Node>,
     env: &Env,
@@ -104,7 +106,7 @@ pub(crate) async fn start(
 }
 
 impl Exporter {
-    /// The export counters in Prometheus text format.
+    /// Formats the counters of OpenTelemetry export requests in Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         let Some(counts) = &self.0 else { return String::new() };
         let signals = [("metrics", &counts.0), ("traces", &counts.1)];
@@ -149,7 +151,8 @@ impl Sender {
         self.env.clock.sleep_until(self.env.clock.monotonic() + time).await;
     }
 
-    /// Sends one request, and backs off if it fails.
+    /// Sends one export request to the OpenTelemetry collector. If it fails, waits for the retry
+    /// backoff before returning.
     async fn send(&mut self, body: &[u8], counts: &Counts) -> ExportOutcome {
         let request = Request {
             method: "POST",
@@ -183,8 +186,8 @@ impl Sender {
         if may_retry { ExportOutcome::Retriable } else { ExportOutcome::Rejected }
     }
 
-    /// Retries until the request is accepted or permanently rejected. Returns whether it was
-    /// accepted.
+    /// Sends an export request until the OpenTelemetry collector accepts it or rejects it
+    /// permanently. Returns whether it was accepted.
     async fn deliver(&mut self, body: &[u8], counts: &Counts) -> bool {
         loop {
             match self.send(body, counts).await {

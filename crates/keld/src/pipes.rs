@@ -71,12 +71,12 @@ pub(crate) async fn serve(node: &Node, env: &Env) -> anyhow::Result<()> {
 }
 
 impl NodePipes {
-    /// The pipes' counters in Prometheus text format.
+    /// Formats the counters of this node's pipes (built-in connectors) in Prometheus text format.
     pub(crate) fn metrics(&self) -> String {
         self.0.as_ref().map_or_else(String::new, |(worker, _)| worker.metrics())
     }
 
-    /// Stops the pipes so that other nodes can take them over.
+    /// Stops this node's pipes (built-in connectors), so that other nodes can take them over.
     pub(crate) async fn stop(&self) {
         if let Some((worker, context)) = &self.0 {
             worker.stop(context).await;

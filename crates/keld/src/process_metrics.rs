@@ -19,8 +19,8 @@ const IDLE_NAMES: [&str; 3] = [
 pub(crate) struct Workers(Mutex<Option<(Monotonic, f64)>>);
 
 impl Workers {
-    /// The workers' idle ratio since the last call, in Prometheus text format. Empty on the first
-    /// call.
+    /// Formats the idle ratio of the worker threads since the previous call, in Prometheus text
+    /// format. The first call returns an empty string.
     pub(crate) fn metrics(&self, now: Monotonic) -> String {
         let Some(idle) = self.idle(now) else { return String::new() };
         let help = "Idle ratio of the worker threads since the last scrape, from 0 to 1";
@@ -38,7 +38,8 @@ impl Workers {
     }
 }
 
-/// The average time that a worker has spent running or waiting for a CPU.
+/// Returns the seconds that a worker thread has spent running or waiting for a CPU, averaged over
+/// all worker threads.
 fn busy_seconds() -> Option<f64> {
     let threads = fs::read_dir("/proc/self/task").ok()?.flatten();
     let workers = threads.filter_map(|thread| {
@@ -97,7 +98,8 @@ pub(crate) fn process_metrics() -> String {
     text
 }
 
-/// User and system CPU time. The kernel counts it in hundredths of a second.
+/// Returns the user and system CPU time of this process, in seconds. The kernel counts it in
+/// hundredths of a second.
 fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let (_, fields) = stat.rsplit_once(')')?;

@@ -14,7 +14,8 @@ use keld_registry::{Registry, ServerInfo, ValidationError, ValidationSettings, r
 
 use crate::internal_client::own_client;
 
-/// The registry's listeners for `keld dev`: 127.0.0.1:8081 unless they are configured.
+/// Returns the Schema Registry's HTTP listeners for `keld dev`: the configured ones, or else
+/// 127.0.0.1:8081.
 pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
     let at = HostPort { host: "127.0.0.1".to_owned(), port: 8081 };
     match &config.registry {
@@ -23,7 +24,7 @@ pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
     }
 }
 
-/// A registry that starts reading `_schemas` on first use.
+/// A Schema Registry that starts reading the `_schemas` topic on first use.
 #[derive(Debug)]
 struct LazyRegistry {
     env: Env,
@@ -71,10 +72,11 @@ impl SchemaProvider for LazyRegistry {
     }
 }
 
-/// Connects the registry to the broker's schema validation, starts it on every configured address,
-/// and returns the bound addresses.
+/// Connects the Schema Registry to the broker's schema validation, starts it on every configured
+/// address, and returns the bound addresses.
 ///
-/// As with metrics, a port in use is an error only if the option was set.
+/// As with the metrics endpoint, a port in use is an error only if the user configured the listener
+/// explicitly.
 pub(crate) async fn serve(
     node: &Node,
     env: &Env,

@@ -10,7 +10,8 @@ use anyhow::Context;
 use super::settings::Settings;
 use super::variables::Variables;
 
-/// Bitnami's certificate directories; the last is the documented mount point.
+/// The directories in which Bitnami's Kafka image looks for TLS certificates. The last is the
+/// documented mount point.
 const BITNAMI: [&str; 2] = ["/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs"];
 
 /// The environment variables that name the keystore and truststore files, each with the broker
@@ -45,7 +46,8 @@ pub(super) fn reads(name: &str) -> bool {
         || client_auth_listener(name).is_some()
 }
 
-/// The listener in Bitnami's `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`.
+/// Extracts the listener name from an environment variable name of the form
+/// `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`, which Bitnami's Kafka image uses.
 fn client_auth_listener(name: &str) -> Option<&str> {
     name.strip_prefix("KAFKA_TLS_")?.strip_suffix("_CLIENT_AUTH")
 }

@@ -37,18 +37,19 @@ const INTERNAL_REPLICATION: [&str; 5] = [
 /// variables.
 #[derive(Debug)]
 pub(super) struct NodeSpec {
-    /// The options, with config provider references resolved.
+    /// The node's broker options, with config provider references resolved.
     pub(super) properties: Properties,
     pub(super) config: NodeConfig,
     /// The cluster ID, or `None` if no environment variable sets one.
     pub(super) cluster_id: Option<String>,
-    /// Whether the cluster id on the volume overrides the variables, as in Bitnami's image.
+    /// Whether the cluster ID stored on the data volume overrides the one from the environment
+    /// variables, as in Bitnami's Kafka image.
     pub(super) prefers_stored_id: bool,
     /// Users to create when a new cluster is formatted.
     pub(super) users: Vec<User>,
     /// Additional arguments for `keld storage format`.
     pub(super) format_arguments: Vec<String>,
-    /// One message for each setting that is not applied.
+    /// The warnings to log at startup: one for each setting that is not applied.
     pub(super) warnings: Vec<String>,
 }
 
@@ -195,7 +196,8 @@ fn cluster_id(variables: &Variables<'_>, settings: &mut Settings) -> Option<Stri
     Some(id.to_owned())
 }
 
-/// Reports variables whose value was replaced to make the node a single-node cluster.
+/// Reports the environment variables whose value was overridden to make the node a single-node
+/// cluster.
 fn report_replaced(settings: &mut Settings) {
     for (option, origin) in &settings.origins {
         // Listeners and their protocol map are extended, not replaced.
@@ -252,7 +254,8 @@ fn format_arguments(
     arguments
 }
 
-/// Without `listeners`, listens on all interfaces at the ports of `advertised.listeners`.
+/// If the option `listeners` is unset, sets it to all network interfaces at the ports of
+/// `advertised.listeners`.
 fn listen(given: &mut Properties) {
     let advertised = given.get("advertised.listeners").map(str::trim).unwrap_or_default();
     if advertised.is_empty() {

@@ -25,13 +25,14 @@ impl Report {
         self.add(name, reason, true);
     }
 
-    /// Records an error if `is_fatal`, and a warning otherwise.
+    /// Records a problem with the setting `name`: as an error if `is_fatal`, and as a warning
+    /// otherwise.
     pub(super) fn add(&mut self, name: &str, reason: &str, is_fatal: bool) {
         let list = if is_fatal { &mut self.errors } else { &mut self.warnings };
         list.push(format!("{name} {reason}"));
     }
 
-    /// Fails with all errors recorded so far.
+    /// Fails if any configuration error has been recorded. The failure lists all of them.
     pub(super) fn check(&self) -> anyhow::Result<()> {
         ensure!(
             self.errors.is_empty(),

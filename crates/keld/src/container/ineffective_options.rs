@@ -8,7 +8,8 @@ use super::settings::Settings;
 pub(super) const MECHANISMS: [&str; 5] =
     ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 
-/// An option concerns security if a word of its name starts with one of these.
+/// Space-separated word prefixes. A broker option counts as a security option if a word of its name
+/// starts with one of them.
 const SECURITY_WORDS: &str = "acl audit auth certificate credential delegation jaas kerberos \
     keystore ldap mtls oauth password principal rbac reauth sasl scram security ssl super tls \
     truststore user";
@@ -49,17 +50,19 @@ const HARMLESS: [&str; 16] = [
 /// a SASL listener.
 const SASL_CLIENT_OPTIONS: [&str; 2] = ["sasl.jaas.config", "sasl.mechanism"];
 
-/// Splits `listener.name.<listener>.<rest>`.
+/// Splits an option name of the form `listener.name.<listener>.<rest>` into the listener and the
+/// rest.
 fn listener_scope(option: &str) -> Option<(&str, &str)> {
     option.strip_prefix("listener.name.")?.split_once('.')
 }
 
-/// The option without its listener prefix.
+/// Returns a broker option's name without its `listener.name.<listener>.` prefix.
 fn unscoped(option: &str) -> &str {
     listener_scope(option).map_or(option, |(_, rest)| rest)
 }
 
-/// Whether the name contains a term of authentication, authorization or encryption.
+/// Whether the name of the broker option contains a word about authentication, authorization or
+/// encryption.
 pub(super) fn has_security_word(option: &str) -> bool {
     let is_term = |word: &str| SECURITY_WORDS.split(' ').any(|term| word.starts_with(term));
     unscoped(option).split(['.', '_', '-']).any(is_term)
@@ -72,7 +75,7 @@ pub(super) fn is_security_option(option: &str) -> bool {
         || meant(Scope::Broker, unscoped(option), "").is_some_and(|name| is_security(&name))
 }
 
-/// An option that has no effect.
+/// A broker option that is set but has no effect on this node.
 struct Unused {
     reason: String,
     /// Whether the unused option could take effect on another node. Controllers often share their

@@ -17,7 +17,7 @@ const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// The environment variables that other modules handle, in addition to those that the
-/// `certificates` and `logins` modules handle.
+/// `certificates` and `sasl_credentials` modules handle.
 const READ_ELSEWHERE: [&str; 5] = [
     "KAFKA_CLUSTER_ID",
     "KAFKA_INITIAL_CONTROLLERS",
@@ -26,7 +26,8 @@ const READ_ELSEWHERE: [&str; 5] = [
     "KAFKA_SECURITY_PROTOCOL",
 ];
 
-/// Prefixes, after `KAFKA_`, of variables that configure the JVM or the scripts of other images.
+/// The name prefixes, after `KAFKA_`, of environment variables that configure the JVM or the
+/// startup scripts of other Kafka container images.
 const IMAGE_SPECIFIC: [&str; 10] = [
     "CLIENT_LISTENER_NAME",
     "CLIENT_SASL_MECHANISM",
@@ -41,7 +42,8 @@ const IMAGE_SPECIFIC: [&str; 10] = [
 ];
 
 impl Settings {
-    /// Applies every variable that names an option, and reports those that nothing reads.
+    /// Sets a broker option for each environment variable that names one, on top of the options in
+    /// `file`. Reports the variables that have no effect.
     pub(super) fn new(variables: &BTreeMap<String, String>, file: Properties) -> Self {
         let mut settings =
             Self { properties: file, origins: BTreeMap::new(), report: Report::default() };

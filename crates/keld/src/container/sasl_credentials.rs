@@ -19,7 +19,7 @@ use crate::jaas_file::{
 /// The SASL mechanisms that are enabled by default, as in Bitnami's image.
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
-/// Where Bitnami's image finds a JAAS file without `KAFKA_OPTS`.
+/// The paths at which Bitnami's Kafka image looks for a JAAS file if `KAFKA_OPTS` names none.
 const BITNAMI_JAAS_FILES: [&str; 2] =
     ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
@@ -43,7 +43,8 @@ pub(super) fn reads(name: &str) -> bool {
     CREDENTIALS.contains(&name.strip_suffix("_FILE").unwrap_or(name))
 }
 
-/// Applies `KAFKA_OPTS` and the credential variables, and returns the users to create.
+/// Applies `KAFKA_OPTS` and the environment variables with SASL user names and passwords. Returns
+/// the users to create.
 pub(super) fn apply(
     variables: &Variables<'_>,
     settings: &mut Settings,
@@ -101,8 +102,8 @@ pub(super) fn apply(
     Ok(users.all())
 }
 
-/// Applies the SASL defaults of Bitnami's image, except for its well-known passwords.
-/// `has_credentials` means that variables supply users or a JAAS file.
+/// Applies the SASL defaults of Bitnami's Kafka image, except for its well-known passwords.
+/// `has_credentials` means that environment variables supply users or a JAAS file.
 fn apply_bitnami_defaults(
     variables: &Variables<'_>,
     settings: &mut Settings,
@@ -150,7 +151,7 @@ fn apply_bitnami_defaults(
     Ok(())
 }
 
-/// Whether the comma-separated `option` contains `listener`.
+/// Whether the comma-separated value of the broker option `option` contains `listener`.
 fn is_listed(given: &Properties, option: &str, listener: &str) -> bool {
     let mut names = given.get(option).unwrap_or_default().split(',');
     names.any(|name| name.trim().eq_ignore_ascii_case(listener))
@@ -169,7 +170,8 @@ impl std::fmt::Debug for User {
     }
 }
 
-/// Client users, and the users that brokers and controllers authenticate as.
+/// The SASL users that a container's environment variables define: those for clients, and those
+/// that brokers and controllers authenticate as.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Users {
     clients: Vec<User>,
@@ -222,8 +224,8 @@ impl Users {
         all
     }
 
-    /// Sets the JAAS login of each SASL listener and password mechanism. Returns the options that were
-    /// already set, and are left unchanged.
+    /// Sets the JAAS login option for each SASL listener and each password-based mechanism. Options
+    /// that are already set are left unchanged, and their names are returned.
     fn configure_listeners(&self, given: &mut Properties) -> Vec<String> {
         let listeners = sasl_listeners(given);
         if listeners.is_empty() || self.all().is_empty() {

@@ -6,15 +6,17 @@ use keld_config::Properties;
 
 use super::ignored_settings::Report;
 
-/// The variable that set an option.
+/// The environment variable from which a broker option got its value.
 #[derive(Debug)]
 pub(super) struct Origin {
     pub(super) variable: String,
-    /// The variable's original value, kept to detect whether the option was overwritten later.
+    /// The environment variable's original value, kept to detect whether the broker option that it
+    /// set was overwritten later.
     pub(super) value: String,
 }
 
-/// The node's options while they are assembled.
+/// A node's broker options while they are being assembled from the properties file and the
+/// container's environment variables.
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) properties: Properties,
@@ -25,7 +27,8 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Sets an option, and records `variable` as its origin.
+    /// Sets a broker option, and records that its value came from the environment variable
+    /// `variable`.
     pub(super) fn set(&mut self, variable: &str, option: String, value: String) {
         self.properties.set(&option, &value);
         self.origins.insert(option, Origin { variable: variable.to_owned(), value });

@@ -9,7 +9,7 @@ use anyhow::Context;
 /// Where the Apache and Confluent images look for keys and passwords.
 const SECRETS: &str = "/etc/kafka/secrets";
 
-/// The environment, and a function that reads files.
+/// The container's environment variables, and a function that reads the files that they name.
 pub(super) struct Variables<'a> {
     all: &'a BTreeMap<String, String>,
     pub(super) read: fn(&Path) -> io::Result<Vec<u8>>,
@@ -23,17 +23,18 @@ impl<'a> Variables<'a> {
         Self { all, read }
     }
 
-    /// The names of all variables.
+    /// Returns the names of all environment variables.
     pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
         self.all.keys().map(String::as_str)
     }
 
-    /// The value of a variable, unless it is unset or empty.
+    /// Returns the value of the environment variable `name`, or `None` if it is unset or empty.
     pub(super) fn get(&self, name: &str) -> Option<&'a str> {
         self.all.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// The content of the file that `<name>_FILE` names, or else the value of `name`.
+    /// Reads a secret from the file that the environment variable `<name>_FILE` names, or else from
+    /// the environment variable `name` itself.
     pub(super) fn secret(&self, name: &str) -> anyhow::Result<Option<String>> {
         let place = format!("{name}_FILE");
         match (self.get(name), self.get(&place)) {
@@ -42,12 +43,14 @@ impl<'a> Variables<'a> {
         }
     }
 
-    /// The path in the secrets directory that the variable names.
+    /// Returns the path of the file in `/etc/kafka/secrets` whose name is the value of the
+    /// environment variable `name`.
     pub(super) fn file(&self, name: &str) -> Option<PathBuf> {
         self.get(name).map(|file| Path::new(SECRETS).join(file))
     }
 
-    /// The content of the secrets file that the variable names.
+    /// Reads the file in `/etc/kafka/secrets` whose name is the value of the environment variable
+    /// `name`.
     pub(super) fn content(&self, name: &str) -> anyhow::Result<Option<String>> {
         let path = self.file(name);
         path.map(|path| self.text(&path).with_context(|| name.to_owned())).transpose()

@@ -10,11 +10,12 @@ use keld_pipes::{Classes, Level, Line};
 /// durability.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Criticality {
-    /// Errors and worse: acknowledged only when on stable storage.
+    /// A log event of severity error or worse. It is acknowledged only once it is on stable
+    /// storage.
     Critical,
-    /// Information and warnings.
+    /// A log event of severity info or warning.
     Normal,
-    /// Debug and trace.
+    /// A log event of severity debug or trace.
     Debug,
 }
 
@@ -68,7 +69,8 @@ pub(crate) struct Event<'a> {
     pub(crate) because: Option<&'a str>,
     /// The origin of the log line: the program that it names, or else the file that it came from.
     pub(crate) source: &'a str,
-    /// Milliseconds since 1970 (UTC), where the line carries a full date and time.
+    /// The log line's timestamp in milliseconds since 1970 (UTC), if the line has a full date and
+    /// time.
     pub(crate) time_ms: Option<i64>,
 }
 

@@ -17,12 +17,13 @@ const LATEST_MAX: [usize; 3] = [2, 3, 1];
 /// line.
 const CHARS_MAX: usize = 100;
 
-/// The totals of the events of one criticality.
+/// The totals of the demo's log events that have the same criticality (critical, normal or debug).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) events: u64,
     pub(crate) bytes: u64,
-    /// The sum of the events' hashes. It compares sets of events regardless of order.
+    /// The sum of the hashes of the counted events. It allows two sets of events to be compared
+    /// regardless of their order.
     pub(crate) fingerprint: u64,
 }
 
@@ -34,7 +35,7 @@ impl Counts {
     }
 }
 
-/// FNV-1a, 64 bits.
+/// Computes the 64-bit FNV-1a hash of `text`.
 fn fingerprint(text: &[u8]) -> u64 {
     text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
@@ -53,7 +54,7 @@ pub(crate) struct Member {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RecentEvent {
     pub(crate) level: Criticality,
-    /// The index of the consumer that read it.
+    /// The index of the demo consumer that read this event.
     pub(crate) member: usize,
     /// The word in the log line that determined its severity.
     pub(crate) because: String,
@@ -65,7 +66,8 @@ pub(crate) struct RecentEvent {
 pub(crate) struct Tally {
     pub(crate) acknowledged: AtomicU64,
     pub(crate) read: AtomicU64,
-    /// Events read twice because the killed consumer had not committed them.
+    /// The number of events that the demo's group read twice, because the consumer that the demo
+    /// killed had not committed them.
     pub(crate) redelivered: AtomicU64,
     pub(crate) members: [Member; 2],
     inner: Mutex<Inner>,
@@ -83,7 +85,7 @@ struct Inner {
 }
 
 impl Tally {
-    /// Counts an acknowledged event.
+    /// Counts a log event that the demo produced and the broker acknowledged.
     pub(crate) fn wrote(&self, level: Criticality, text: &[u8]) {
         self.with(|inner| inner.written[level as usize].add(text));
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -127,7 +129,7 @@ impl Tally {
         }
     }
 
-    /// Counts a record that was read after the restart.
+    /// Counts a record that the demo read again after restarting the node.
     pub(crate) fn read_again(&self, record: &ConsumerRecord) {
         if let Some((level, text)) = parts(record) {
             self.with(|inner| inner.again[level as usize].add(text));

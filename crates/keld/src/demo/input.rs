@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use keld_config::Text;
 
-/// Maximum number of bytes that the demo reads.
+/// The maximum number of bytes of log files that the demo reads.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// The lines of one file.
+/// The text of one log file that the demo uses as input.
 #[derive(Debug)]
 pub(crate) struct Source {
     pub(crate) path: PathBuf,
     pub(crate) text: String,
-    /// Whether the file was truncated to the demo's limit.
+    /// Whether only part of the log file was read, because of the demo's input size limit.
     pub(crate) cut: bool,
     /// How many lines are not UTF-8 and were read as Windows-1252.
     pub(crate) guessed: usize,
@@ -27,13 +27,13 @@ impl Source {
         self.path.file_name().and_then(|name| name.to_str()).unwrap_or("input")
     }
 
-    /// The lines that are not blank.
+    /// Returns the log file's lines that are not blank.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
         self.text.lines().filter(|line| !line.trim().is_empty())
     }
 }
 
-/// Reads the file that the user named. An empty file is an error.
+/// Reads the log file that the user named as the demo's input. An empty file is an error.
 pub(crate) fn named(path: &Path) -> anyhow::Result<Vec<Source>> {
     let source = read(path, BYTES_MAX)
         .with_context(|| format!("cannot read {}: pass a readable text file", path.display()))?;
@@ -61,7 +61,7 @@ pub(crate) fn system_logs(dir: &Path) -> Vec<Source> {
     sources
 }
 
-/// This process's own log so far, for a machine without readable logs.
+/// Returns this process's own log so far, as demo input on a machine without readable log files.
 pub(crate) fn own_log(captured: &crate::logging::Captured) -> Source {
     Source { path: PathBuf::from("keld.log"), text: captured.text(), cut: false, guessed: 0 }
 }

@@ -74,7 +74,7 @@ impl Publisher {
         Ok(Self { producers, tally, now_ms })
     }
 
-    /// Sends `lines` spread over the duration `over`, and waits for all acks.
+    /// Produces the log `lines` as records, paced over the duration `over`, and waits for all acks.
     pub(crate) async fn publish(
         &self,
         env: &Env,
@@ -142,7 +142,7 @@ impl Publisher {
         record
     }
 
-    /// Closes the producers.
+    /// Closes the producers that published the demo's log lines.
     pub(crate) async fn finish(self) -> anyhow::Result<()> {
         for producer in self.producers {
             producer.close(super::STALL_TIMEOUT).await?;

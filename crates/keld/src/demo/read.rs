@@ -20,7 +20,7 @@ use super::partitions;
 /// The poll timeout, which is also how often a consumer checks for shutdown.
 const POLL: Duration = Duration::from_millis(100);
 
-/// The error of a consumer task, if it has failed.
+/// The state of one of the demo's consumer tasks. It holds the task's error if the task has failed.
 #[derive(Debug, Default)]
 struct Status {
     failed: Mutex<Option<String>>,
@@ -88,8 +88,8 @@ impl Group {
         }
     }
 
-    /// Waits until all acknowledged events are read and, while both consumers run, both have
-    /// partitions.
+    /// Waits until the demo's consumer group has read all acknowledged events. If both of its
+    /// consumers are running, also waits until each has partitions.
     pub(crate) async fn caught_up(&self, timeout: Duration) -> anyhow::Result<()> {
         let is_caught_up = || {
             let acknowledged = self.tally.acknowledged.load(Ordering::SeqCst);
@@ -137,7 +137,7 @@ impl Group {
         }
     }
 
-    /// Lets the consumers commit and leave.
+    /// Stops the demo's consumers cleanly: they commit their offsets and leave the group.
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
         self.stop.cancel();
         for reader in std::iter::once(self.a).chain(self.b) {

@@ -24,7 +24,7 @@ const BAR_WIDTH: usize = 24;
 /// The demo's steps, in order.
 const STEPS: [&str; 4] = ["two consumers", "kill one", "restart the node", "consume again"];
 
-/// The durations shown in the summary.
+/// How long the demo and its phases took, for the summary that it prints at the end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report {
     pub(crate) took: Duration,
@@ -41,7 +41,7 @@ pub(crate) struct Screen {
     view: Arc<Mutex<ViewText>>,
 }
 
-/// The text of the live view.
+/// The text that the demo's live terminal view shows beside its counters.
 #[derive(Clone, Debug, Default)]
 struct ViewText {
     /// A description of the log files that the demo reads.
@@ -51,7 +51,7 @@ struct ViewText {
     latest: String,
 }
 
-/// The task that redraws the view. Dropping this stops it.
+/// A handle to the task that redraws the demo's live view. Dropping the handle stops the task.
 #[derive(Debug)]
 pub(crate) struct Drawing(JoinHandle<()>);
 
@@ -84,7 +84,7 @@ impl Screen {
         }
     }
 
-    /// Announces the next step.
+    /// Announces to the user that the demo's next step is starting.
     pub(crate) fn step(&self, text: &str) {
         self.update(|view| view.step += 1);
         let mark = if self.is_live() { "" } else { "\n== " };
@@ -128,7 +128,8 @@ impl Screen {
         }
     }
 
-    /// Redraws the counters until the returned handle is dropped.
+    /// Keeps redrawing the event counters in the demo's live view until the returned handle is
+    /// dropped.
     pub(crate) fn draw(&self, tally: &Arc<Tally>, env: &Env) -> Drawing {
         let (screen, tally, clock) = (self.clone(), Arc::clone(tally), Arc::clone(&env.clock));
         Drawing(tokio::spawn(async move {
@@ -221,7 +222,8 @@ fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
     lines.iter().map(|line| column(line, WIDTH).trim_end().to_owned()).collect()
 }
 
-/// Counts of events produced, read by the group, and read after the restart.
+/// A row of the demo's final table: the events produced, those read by the consumer group, and
+/// those read again after the node's restart.
 type Row = [Counts; 3];
 
 fn is_equal([written, group, again]: &Row) -> bool {

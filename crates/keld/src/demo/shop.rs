@@ -28,10 +28,10 @@ use super::{PARTITIONS, STALL_TIMEOUT, connect, create_topics};
 use crate::embedded_node::LocalNode;
 use crate::output::print_status;
 
-/// The topics, from most to least critical.
+/// The topics of the web shop demo, from most to least critical.
 pub(super) const TOPICS: [&str; 3] = ["shop.orders", "shop.searches", "shop.clicks"];
 
-/// Interval between simulation steps and frames.
+/// The real time between two steps of the web shop simulation, and between two redraws of its view.
 const TICK: Duration = Duration::from_millis(100);
 
 /// The milliseconds of simulated time that pass in the web shop with each simulation step.
@@ -86,10 +86,11 @@ struct Shop {
     producers: [keld_client::Producer; 3],
     consumer: Consumer,
     statistics: Statistics,
-    /// Acknowledged events per topic.
+    /// The number of events that the broker has acknowledged, for each topic of the web shop demo.
     written: Arc<[AtomicU64; 3]>,
     sent: [u64; 3],
-    /// Total revenue according to the simulation, to check the consumer's total against.
+    /// The total revenue in cents of all simulated orders. The total that the consumer computes is
+    /// checked against it.
     cents: u64,
 }
 
@@ -117,7 +118,7 @@ impl Shop {
         })
     }
 
-    /// Advances the simulation by one tick and produces its events.
+    /// Advances the web shop simulation by one step and produces the resulting events.
     async fn tick(&mut self) -> anyhow::Result<()> {
         for event in self.site.tick(TICK_OF_SHOP_MS) {
             let at = event.topic();
@@ -141,7 +142,8 @@ impl Shop {
         Ok(())
     }
 
-    /// Consumes until `until`. Returns whether a stop signal arrived.
+    /// Consumes the web shop's events until the deadline `until`. Returns `true` if a stop signal
+    /// arrived first.
     async fn read_until(
         &mut self,
         env: &Env,
@@ -161,7 +163,7 @@ impl Shop {
         }
     }
 
-    /// Consumes until every produced event is counted.
+    /// Consumes the web shop's events until every event that was produced has been counted.
     async fn read_rest(&mut self, env: &Env) -> anyhow::Result<()> {
         for producer in &self.producers {
             producer.flush().await;
@@ -189,7 +191,8 @@ impl Shop {
         Frame { address, now_ms: self.site.now_ms(), statistics: &self.statistics, written }
     }
 
-    /// Prints and returns whether the consumer's totals match the simulation's.
+    /// Checks that the consumer counted the same orders and revenue as the web shop simulation
+    /// produced. Prints the result, and returns whether they match.
     fn check(&self) -> bool {
         let (orders, cents) = self.statistics.orders();
         let is_complete = orders == self.sent[0] && cents == self.cents;

@@ -15,7 +15,8 @@ pub(crate) struct Painter {
 }
 
 impl Painter {
-    /// The painter draws nothing unless standard output is a terminal of at least 80x24.
+    /// Creates the painter of the demo's live view. It draws nothing unless standard output is a
+    /// terminal of at least 80x24.
     pub(crate) fn new() -> Self {
         let size = terminal_size::terminal_size_of(io::stdout());
         let fits = |(width, height): (terminal_size::Width, terminal_size::Height)| {
@@ -59,7 +60,8 @@ pub(crate) fn column(text: &str, width: usize) -> String {
     format!("{cut}…")
 }
 
-/// A bar of `part / all` times `width`. A non-zero part gets at least one cell.
+/// Renders a horizontal text bar that fills the fraction `part / all` of `width` columns. A
+/// non-zero `part` gets at least one column.
 pub(crate) fn bar(part: u64, all: u64, width: usize) -> String {
     let length = match all {
         0 => 0,

@@ -7,12 +7,13 @@ use std::time::Duration;
 use anyhow::ensure;
 use keld_config::{OtlpConfig, SslOptions, StoreOptions};
 
-/// Defaults for the metrics interval, the trace sampling ratio and the request timeout.
+/// The default interval between OpenTelemetry metric exports. The next two constants are the
+/// defaults for the trace sampling ratio and the request timeout.
 const INTERVAL: Duration = Duration::from_secs(60);
 const RATIO: f64 = 0.01;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The destination of one signal (metrics or traces).
+/// The collector endpoint to which one OpenTelemetry signal (metrics or traces) is exported.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Signal {
     pub(super) url: String,
@@ -121,8 +122,8 @@ impl Settings {
     }
 }
 
-/// TLS settings for the collector. It trusts `OTEL_EXPORTER_OTLP_CERTIFICATE`, or else the system's
-/// CAs.
+/// Builds the TLS settings for connections to the OpenTelemetry collector. They trust the CA file
+/// in `OTEL_EXPORTER_OTLP_CERTIFICATE`, or else the system's CAs.
 fn tls(variable: impl Fn(&str) -> Option<String>) -> SslOptions {
     let file = |name: &str| variable(&format!("OTEL_EXPORTER_OTLP_{name}")).map(PathBuf::from);
     let store = |location| StoreOptions { location, ..StoreOptions::default() };

@@ -18,7 +18,8 @@ This page lists every `keld` command with its options, as `keld help COMMAND` do
 
 const TABLE_HEADER: &str = "\n| Argument | Description |\n|---|---|\n";
 
-/// An option is listed once, as a common option, if at least this many commands share it.
+/// If at least this many commands share a command-line option, the CLI reference lists it once, as
+/// a common option.
 const COMMON_USES_MIN: usize = 20;
 
 /// The visible commands below `parent` with their full names, in depth-first order.
@@ -43,7 +44,7 @@ fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
         .filter(move |argument| !argument.is_hide_set() && !is_built_in(argument))
 }
 
-/// An argument's table row.
+/// Formats a command-line argument as a row of a Markdown table in the CLI reference.
 fn row(argument: &Arg) -> String {
     let short = argument.get_short().filter(|_| argument.get_long().is_some());
     let short = short.map(|short| format!("-{short}, ")).unwrap_or_default();

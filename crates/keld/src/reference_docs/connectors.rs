@@ -50,7 +50,8 @@ fn row(role: &str, setting: &Setting) -> String {
     format!("| `{role}.{}{suffix}` | {default} | {values} | {about} |\n", setting.name)
 }
 
-/// The section of one connector type. `role` is `source` or `sink`.
+/// Generates the section of the connector reference page for one connector type. `role` is `source`
+/// or `sink`.
 fn section(role: &str, kind: &Kind) -> String {
     let rows: String = kind.settings.iter().map(|setting| row(role, setting)).collect();
     format!(

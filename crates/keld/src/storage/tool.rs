@@ -84,7 +84,8 @@ fn read_config(env: &Env, path: &Path) -> Result<NodeConfig, StorageError> {
         .map_err(|error| StorageError::refused(error.to_string()))
 }
 
-/// Builds a format request for an already parsed configuration. Formatted directories are skipped.
+/// Builds the request to format a node's storage directories from an already parsed configuration.
+/// The request skips directories that are already formatted.
 pub(super) fn request_from_arguments(
     env: &Env,
     config: &NodeConfig,

@@ -60,7 +60,7 @@ fn a_folder_is_applied_and_applied_again() {
     dev.stop();
 }
 
-/// The plan ID that a dry run prints.
+/// Extracts the plan ID from the output of a dry run of `keld apply`.
 fn plan_of(told: &str) -> String {
     let last = told.lines().last().expect("a line");
     last.rsplit(' ').next().expect("a word").to_owned()

@@ -11,8 +11,10 @@ use crate::{KELD, text};
 /// start.
 const TIMEOUT_SECONDS: &str = "90";
 
-/// Variables are `NAME=VALUE` words, in which `~` stands for a space. A later variable replaces an
-/// earlier one. Each name gets the image's prefix, unless it starts with `!`.
+/// A test case that describes the environment of one or more containers.
+///
+/// Environment variables are `NAME=VALUE` words, in which `~` stands for a space. A later variable
+/// replaces an earlier one. Each name gets the image's prefix, unless it starts with `!`.
 ///
 /// In values and files, `{dir}` is the working directory and `{0}` to `{3}` are consecutive free
 /// ports. Clients connect to `{1}`.
@@ -22,7 +24,7 @@ struct Case {
     prefix: &'static str,
     /// The environment variables of each container, as a list of strings of `NAME=VALUE` words.
     nodes: &'static [&'static [&'static str]],
-    /// Files to create first, as path and content.
+    /// The files to create before the containers start, as path and content.
     files: &'static [(&'static str, &'static str)],
     /// The client's properties file.
     client: &'static str,
@@ -159,7 +161,7 @@ const REFUSED: &[(Case, &str)] = &[
         "KAFKA_NODE_ID_COMMAND is not run"),
 ];
 
-/// A case's working directory and ports.
+/// The working directory and ports of one container test case.
 struct Sandbox {
     case: Case,
     directory: tempfile::TempDir,
@@ -202,7 +204,7 @@ impl Sandbox {
         command
     }
 
-    /// The variables of the container with this index.
+    /// Returns the environment variables of the test case's container number `index`.
     fn variables(&self, index: usize) -> Vec<(String, String)> {
         // These keep the test fast, and its files and ports apart from those of other tests.
         let common = format!(

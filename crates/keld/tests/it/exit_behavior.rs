@@ -218,7 +218,8 @@ fn two_signals_at_once_are_one_clean_stop() {
     assert!(dir.path().join("data/.kafka_cleanshutdown").exists());
 }
 
-/// Kills a process that is not a child on drop, even if the test fails.
+/// A guard that kills a process when dropped, even if the test fails. The process need not be a
+/// child of the test.
 struct KillOnDrop(OwnedFd);
 
 impl Drop for KillOnDrop {

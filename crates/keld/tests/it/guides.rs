@@ -59,11 +59,12 @@ impl Page {
         }
     }
 
-    /// Runs the examples in one shell, after `setup`, and returns what they printed. `address` is
-    /// the broker's address as written on the page, and its actual address.
+    /// Runs the manual page's shell examples in one shell, after `setup`, and returns what they
+    /// printed. `written` is the broker's address as the page shows it, and `actual` is the address
+    /// to use instead.
     ///
     /// Each example must print every line of its `text` block. Order is not compared, because
-    /// partitions have none.
+    /// records of different partitions have none.
     fn run(mut self, setup: &str, (written, actual): (&str, &str)) -> String {
         self.substitute(written, actual);
         let end = format!("\necho '{SEPARATOR}'\n");
@@ -84,7 +85,8 @@ impl Page {
     }
 }
 
-/// Runs a page whose first block is the command `start`, which starts a development broker.
+/// Runs the shell examples of the manual page `name`. The page's first code block must be the
+/// command `start`, which starts a development broker.
 fn run_with_dev_broker(name: &str, start: &str) -> String {
     let directory = tempfile::tempdir().expect("temporary directory");
     let mut page = Page::read(name);

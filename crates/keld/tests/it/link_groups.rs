@@ -14,7 +14,7 @@ use crate::{Dev, KELD, WITH_RIGHTS, keld, text};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The output of a command that must succeed.
+/// Runs the `keld` command `line`, which must succeed, and returns its output.
 pub(crate) fn run(dev: &Dev, line: &str) -> String {
     let words: Vec<&str> = line.split(' ').chain(["-b", &dev.address]).collect();
     let output = keld(&words);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::link_groups::{produce, run, wait_for};
 use crate::{Dev, KELD, keld, text};
 
-/// The standard error of a command that must fail.
+/// Runs the `keld` command `line`, which must fail, and returns its standard error.
 #[track_caller]
 fn refused(dev: &Dev, line: &str) -> String {
     let words: Vec<&str> = line.split(' ').chain(["-b", &dev.address]).collect();
@@ -101,7 +101,7 @@ fn promote_waits_for_an_open_transaction_instead_of_aborting_it() {
     assert!(run(&mirror, "consume orders -o beginning -e --read-committed").ends_with("\n100\n"));
 }
 
-/// The effective value of a setting of `orders`.
+/// Returns the effective value of the config `name` of the topic `orders`.
 fn setting(dev: &Dev, name: &str) -> String {
     let words = ["kafka-configs", "--describe", "--all", "--topic", "orders", "--bootstrap-server"];
     let described = text(&keld(&[&words[..], &[&dev.address]].concat()).stdout);

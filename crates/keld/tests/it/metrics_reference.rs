@@ -65,7 +65,8 @@ impl Catalog {
         }
     }
 
-    /// Runs `script` and scrapes `node`, until each of the `families` has had a series.
+    /// Runs `script` and scrapes the metrics of `node`, until each of the metric `families` has
+    /// appeared with at least one time series.
     fn collect(&mut self, node: &Dev, script: &str, families: &[&str]) {
         let mut missing = families.to_vec();
         for _ in 0..SCRAPES_MAX {

@@ -68,7 +68,7 @@ impl Nodes {
         keld(&words)
     }
 
-    /// The output of a command that must succeed.
+    /// Runs the command `line`, which must succeed, and returns its output.
     fn ok(&self, line: &str) -> String {
         let output = self.run(line);
         let (out, err) = (text(&output.stdout), text(&output.stderr));
@@ -76,7 +76,7 @@ impl Nodes {
         out
     }
 
-    /// The standard error of a command that must fail.
+    /// Runs the command `line`, which must fail, and returns its standard error.
     fn refused(&self, line: &str) -> String {
         let output = self.run(line);
         assert!(!output.status.success(), "{line}\n{}", text(&output.stdout));

@@ -139,7 +139,8 @@ fn an_unrecognised_file_stops_pruning() {
     dev.stop();
 }
 
-/// The node is configured with mixed variable prefixes, so this also shows that all of them apply.
+/// This test configures the node with environment variables of mixed prefixes, so it also shows
+/// that variables of every prefix apply.
 #[test]
 fn the_metrics_port_of_an_mtls_cluster_serves_only_health_and_metrics() {
     let dir = tempfile::tempdir().expect("temporary directory");

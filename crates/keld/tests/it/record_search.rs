@@ -22,14 +22,14 @@ pub(crate) fn run(dev: &Dev, arguments: &[&str], input: &[u8]) -> Output {
     child.wait_with_output().expect("its end")
 }
 
-/// The standard output of a command that must succeed.
+/// Runs the command `line`, which must succeed, and returns its standard output.
 pub(crate) fn ok(dev: &Dev, line: &str, input: &str) -> String {
     let output = run(dev, &line.split(' ').collect::<Vec<_>>(), input.as_bytes());
     assert!(output.status.success(), "{line}\n{}", text(&output.stderr));
     text(&output.stdout)
 }
 
-/// The standard error of a command that must fail.
+/// Runs the command `line`, which must fail, and returns its standard error.
 pub(crate) fn refused(dev: &Dev, line: &str) -> String {
     let output = run(dev, &line.split(' ').collect::<Vec<_>>(), b"");
     assert!(!output.status.success(), "{line}\n{}", text(&output.stdout));
@@ -41,7 +41,8 @@ fn hour(hour: i64) -> i64 {
     1_778_371_200_000 + hour * 3_600_000
 }
 
-/// The topic is much larger than one response, and the broker filters as many records as its time
+/// Checks that a search counts every record, whether the broker or the client filters it. The topic
+/// is much larger than one fetch response, and the broker filters only as many records as its time
 /// limit allows.
 #[test]
 fn a_search_counts_all_records_wherever_they_are_looked_at() {

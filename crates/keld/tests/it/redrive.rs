@@ -24,7 +24,7 @@ fn values(dev: &Dev, topic: &str) -> Vec<String> {
     output.lines().map(str::to_owned).collect()
 }
 
-/// Produces `count` jobs to a topic and rejects them all.
+/// Produces `count` records to `topic`, and rejects them all as a share group consumer.
 fn reject(dev: &Dev, topic: &str, count: usize) {
     let before = values(dev, "dlq.jobs").len();
     produce(dev, topic, 0..i64::try_from(count).expect("a small number"));

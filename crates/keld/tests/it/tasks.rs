@@ -21,7 +21,7 @@ const PRINTED: [(&str, &str); 10] = [
     ("Delete topics", "deleted topic copy\n"),
 ];
 
-/// `PATH` with the binary's directory first.
+/// Returns the value of `PATH` with the directory of `binary` prepended.
 fn search_path(binary: &Path) -> std::ffi::OsString {
     let bin = binary.parent().map(PathBuf::from).expect("a directory");
     let others = std::env::var_os("PATH").unwrap_or_default();

@@ -76,7 +76,8 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
 }
 
-/// Runs a command with the given streams and environment, and returns the exit code.
+/// Runs a CLI command with the standard input, output and error of `terminal`, and returns the exit
+/// code.
 pub async fn run_with(terminal: &mut Terminal, env: &Env, arguments: Vec<OsString>) -> i32 {
     let mut words: Vec<String> = Vec::with_capacity(arguments.len());
     for argument in arguments {

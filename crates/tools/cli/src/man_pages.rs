@@ -14,13 +14,13 @@ use keld_kafka_tools::scripts::Script;
 /// A section 1 man page.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ManualPage {
-    /// The page name, such as `keld-topic`.
+    /// The name of the man page, such as `keld-topic`.
     pub name: String,
-    /// The roff source.
+    /// The text of the man page, in roff markup.
     pub text: String,
 }
 
-/// Generates the pages for a command and each of its subcommands.
+/// Generates the man pages for a command and each of its subcommands.
 pub fn manual_of(command: &Command) -> Vec<ManualPage> {
     let mut command = command.clone();
     // `build` fills in full subcommand names and global options.
@@ -32,12 +32,12 @@ pub fn manual_of(command: &Command) -> Vec<ManualPage> {
     pages
 }
 
-/// A page for each of Kafka's scripts.
+/// Generates a man page for each Apache Kafka script that Keld implements.
 pub fn manual_of_scripts() -> Vec<ManualPage> {
     Script::names().filter_map(|name| Some(script(name, Script::by_name(name)?))).collect()
 }
 
-/// Generates a page whose body is `text`, verbatim.
+/// Generates a man page whose body is `text`, verbatim.
 pub fn manual_of_text(name: &str, about: &str, text: &str) -> ManualPage {
     let mut roff = Roff::new(name, about);
     roff.heading("description");
@@ -45,7 +45,7 @@ pub fn manual_of_text(name: &str, about: &str, text: &str) -> ManualPage {
     ManualPage { name: name.to_owned(), text: roff.0 }
 }
 
-/// A builder of roff source.
+/// Builds the text of a man page in roff markup.
 struct Roff(String);
 
 impl Roff {

@@ -38,7 +38,7 @@ fn path(folder: &Path, name: &str) -> Result<PathBuf, Failure> {
     Ok(folder.join(format!("{name}.{EXTENSION}")))
 }
 
-/// The names of all profiles.
+/// Returns the names of all connection profiles in the directory `folder`.
 pub(crate) fn names(folder: &Path) -> Result<Vec<String>, Failure> {
     let entries = match fs::read_dir(folder) {
         Ok(entries) => entries,
@@ -60,7 +60,7 @@ fn unreadable(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("cannot read {}: {error}", path.display()))
 }
 
-/// The settings of a profile.
+/// Reads the client properties of the connection profile `name`.
 pub(crate) fn read(folder: &Path, name: &str) -> Result<Properties, Failure> {
     let file = path(folder, name)?;
     if file.exists() {
@@ -136,7 +136,8 @@ pub(crate) fn remove(folder: &Path, name: &str) -> Outcome {
         .map_err(|error| Failure::failed(format!("cannot remove {}: {error}", file.display())))
 }
 
-/// Finds a production profile that has one of these bootstrap addresses.
+/// Returns the name of a connection profile that is marked as production and has one of the
+/// bootstrap addresses in `servers`.
 pub(crate) fn of_production(folder: &Path, servers: &str) -> Option<String> {
     let list = |servers: &str| -> Vec<String> {
         servers.split(',').map(|server| server.trim().to_lowercase()).collect()

@@ -1,6 +1,6 @@
 //! The static files of the web UI, embedded in the binary without a build step.
 
-/// An embedded file and its content type.
+/// A static file of the web console that is embedded in the binary, with its content type.
 pub(crate) struct Asset {
     pub(crate) name: &'static str,
     pub(crate) kind: &'static str,
@@ -18,7 +18,7 @@ macro_rules! assets {
     };
 }
 
-/// All embedded files. The first is the entry page.
+/// All static files of the web console, embedded in the binary. The first is the entry page.
 pub(crate) static ASSETS: [Asset; 22] = assets![
     "index.html" HTML,
     "style.css" STYLE,

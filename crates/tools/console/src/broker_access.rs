@@ -24,17 +24,18 @@ use keld_transport::protected;
 use keld_transport::tls::Refused;
 use keld_types::Principal;
 
-/// Password mechanisms and their login modules, strongest first.
+/// The password-based SASL mechanisms with their JAAS login modules, strongest first.
 const PASSWORD_MECHANISMS: [(&str, &str); 3] = [
     ("SCRAM-SHA-512", "scram.ScramLoginModule"),
     ("SCRAM-SHA-256", "scram.ScramLoginModule"),
     ("PLAIN", "plain.PlainLoginModule"),
 ];
 
-/// Bootstrap addresses that commands use without `-b`.
+/// The bootstrap addresses that `keld` commands connect to by default, without the option `-b`.
 const DEFAULT_BOOTSTRAP: [&str; 2] = ["localhost:9092", "127.0.0.1:9092"];
 
-/// The selected listener and the settings to connect to it.
+/// The Kafka listener through which the web console connects to its own broker, and the settings
+/// for that connection.
 #[derive(Clone, Debug)]
 pub(crate) struct BrokerAccess {
     /// The address at which this process reaches the listener.
@@ -49,7 +50,8 @@ pub(crate) struct BrokerAccess {
 }
 
 impl BrokerAccess {
-    /// Selects a listener, or explains why none is suitable. `bound` has each listener's address.
+    /// Selects the Kafka listener through which the web console connects to its broker, or explains
+    /// why none is suitable. `bound` has each listener's address.
     pub(crate) fn find(
         config: &NodeConfig,
         bound: &[(String, SocketAddr)],
@@ -105,12 +107,13 @@ impl BrokerAccess {
         })
     }
 
-    /// Whether users must authenticate.
+    /// Whether users must log in to the web console with a user name and password.
     pub(crate) fn has_login(&self) -> bool {
         self.protocol.has_login()
     }
 
-    /// An environment whose connections are anonymous.
+    /// Returns a copy of the I/O environment `env` whose broker connections do not authenticate as
+    /// any user.
     pub(crate) fn open(&self, env: &Env) -> Result<Env, String> {
         let protection = ConnectionProtection {
             protocol: self.protocol,
@@ -120,7 +123,8 @@ impl BrokerAccess {
         protected(env, &protection).map_err(|error| error.to_string())
     }
 
-    /// Verifies the password and returns an environment whose connections authenticate as `user`.
+    /// Verifies the password of `user`, and returns an I/O environment (`Env`) whose broker
+    /// connections authenticate as that user.
     pub(crate) async fn log_in(
         &self,
         env: &Env,
@@ -209,8 +213,9 @@ fn is_usable(config: &NodeConfig, listener: &Listener) -> bool {
     }
 }
 
-/// TLS settings for this node's own listener. The node's certificate is presented only if SASL
-/// determines the principal; otherwise every request would run as the node.
+/// Builds the TLS settings with which the web console connects to this node's own listener. The
+/// node's certificate is presented only if SASL determines the principal. If the certificate
+/// determined it, every request would run with the node's own identity.
 fn ssl(config: &NodeConfig, listener: &Listener) -> SslOptions {
     let mut ssl = config.protection.to_brokers.ssl.clone();
     let own = config.protection.listeners.get(&listener.name).and_then(|own| own.ssl.as_ref());

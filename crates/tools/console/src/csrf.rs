@@ -39,7 +39,8 @@ fn host(address: &str) -> &str {
     }
 }
 
-/// Returns the reason to reject the request, or `None` if its host and origin are acceptable.
+/// Checks an HTTP request's host and origin, to prevent cross-site requests. Returns the reason to
+/// reject the request, or `None` if it is acceptable.
 pub(crate) fn refusal(
     headers: &HeaderMap,
     names: &AllowedHosts,

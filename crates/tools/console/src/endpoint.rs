@@ -12,22 +12,24 @@ use keld_ops::text::shell_quote;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-/// The result of a handler. `Failure::Usage` becomes status 400 and any other failure 422.
+/// The result of a console API handler. `Failure::Usage` becomes HTTP status 400, and any other
+/// failure becomes 422.
 pub(crate) type Handled = Result<Reply, Failure>;
 
 /// The function that handles requests to one console API endpoint. It runs on the console's thread.
 type Handler = fn(Call) -> BoxFuture<'static, Handled>;
 
-/// The input of a handler.
+/// One console API request, as the endpoint's handler receives it.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// An admin client that connects as the requesting user, on first use.
+    /// An admin client that authenticates as the requesting user. It connects on first use.
     pub(crate) admin: Admin,
     pub(crate) params: Params,
 }
 
 impl Call {
-    /// Like `admin`, with another timeout for each request to a broker.
+    /// Returns an admin client for the requesting user that applies `timeout` to each request to a
+    /// broker.
     pub(crate) fn admin_with_request_timeout(&self, timeout: Duration) -> Admin {
         let client = self.admin.client();
         let mut config = client.config().clone();
@@ -58,17 +60,18 @@ pub(crate) fn reply_with_notes(report: impl Serialize, notes: Vec<String>) -> Ha
     Ok(Reply { report, notes })
 }
 
-/// An API endpoint.
+/// An endpoint of the web console's HTTP API.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
-    /// The path below `api/`.
+    /// The endpoint's URL path, relative to `api/`.
     pub(crate) path: &'static str,
-    /// Whether it changes state and therefore requires POST.
+    /// Whether the endpoint changes state and therefore requires POST.
     pub(crate) is_change: bool,
     /// The `keld` subcommand that does the same as this endpoint, with its constant options.
     command: &'static str,
     params: &'static [Param],
-    /// Whether the equivalent command connects to the cluster and so takes `-b`.
+    /// Whether the CLI command that is equivalent to this endpoint connects to the cluster, and so
+    /// takes the bootstrap option `-b`.
     connects: bool,
     pub(crate) handler: Handler,
 }
@@ -93,7 +96,7 @@ pub(crate) const fn post(
     Endpoint { path, is_change: true, command, params, connects: true, handler }
 }
 
-/// A parameter of an endpoint, and how it appears in the equivalent command.
+/// A request parameter of a console API endpoint, and how it appears in the equivalent CLI command.
 #[derive(Debug)]
 pub(crate) struct Param {
     name: &'static str,
@@ -108,28 +111,32 @@ enum Syntax {
     Flag(&'static str),
 }
 
-/// A parameter shown as positional arguments.
+/// Declares an endpoint parameter whose values appear as positional arguments in the equivalent CLI
+/// command.
 pub(crate) const fn positional(name: &'static str) -> Param {
     Param { name, syntax: Syntax::Positional }
 }
 
-/// A parameter that the command reads from standard input, shown as the argument `-`.
+/// Declares an endpoint parameter that the equivalent CLI command reads from standard input. It
+/// appears there as the argument `-`.
 pub(crate) const fn stdin(name: &'static str) -> Param {
     Param { name, syntax: Syntax::Stdin }
 }
 
-/// A parameter shown as `option=value`, once for each value.
+/// Declares an endpoint parameter that appears in the equivalent CLI command as `option=value`,
+/// once for each value.
 pub(crate) const fn option(name: &'static str, option: &'static str) -> Param {
     Param { name, syntax: Syntax::Option(option) }
 }
 
-/// A boolean parameter, shown as `option` if it is true.
+/// Declares a boolean endpoint parameter. If it is true, `option` appears in the equivalent CLI
+/// command.
 pub(crate) const fn flag(name: &'static str, option: &'static str) -> Param {
     Param { name, syntax: Syntax::Flag(option) }
 }
 
 impl Endpoint {
-    /// Marks an endpoint whose command does not connect to the cluster.
+    /// Marks this endpoint as one whose equivalent CLI command does not connect to the cluster.
     pub(crate) const fn offline(mut self) -> Self {
         self.connects = false;
         self
@@ -146,7 +153,8 @@ impl Endpoint {
         Params::parse(self.path, &names, given)
     }
 
-    /// The equivalent shell command. `bootstrap` is the address to show after `-b`.
+    /// Formats the `keld` command line that does the same as a request to this endpoint.
+    /// `bootstrap` is the broker address to show after `-b`.
     pub(crate) fn command(
         &self,
         params: &Params,
@@ -202,13 +210,13 @@ impl Params {
         values.collect::<Result<_, _>>().map(Self)
     }
 
-    /// All values of a parameter, possibly none.
+    /// Returns all values of the request parameter `name`, possibly none.
     pub(crate) fn texts(&self, name: &str) -> &[String] {
         debug_assert!(self.0.contains_key(name), "the endpoint does not declare `{name}`");
         self.0.get(name).map_or(&[], Vec::as_slice)
     }
 
-    /// All values of a parameter, parsed.
+    /// Parses all values of the request parameter `name`.
     pub(crate) fn list<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Vec<T>, Failure> {
         let parse = |text: &String| {
             text.parse().map_err(|error| {
@@ -218,7 +226,7 @@ impl Params {
         self.texts(name).iter().map(parse).collect()
     }
 
-    /// Like `list`, but at least one value is required.
+    /// Parses all values of the request parameter `name`. Fails if it has none.
     pub(crate) fn non_empty<T: FromStr<Err: Display>>(
         &self,
         name: &str,
@@ -243,7 +251,7 @@ impl Params {
         self.optional(name)?.ok_or_else(|| missing(name))
     }
 
-    /// A boolean parameter. The default is false.
+    /// Parses the boolean request parameter `name`. It is false if absent.
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
         match self.texts(name).first().map(String::as_str) {
             Some("true") => Ok(true),

@@ -43,10 +43,12 @@ const BODY_BYTES_MAX: usize = 48 << 20;
 /// it.
 const DRY_RUN: &str = "dry_run";
 
-/// Broker timeout for reads. It is short so that a dead broker does not stall a page.
+/// The timeout for the web console's read-only requests to brokers. It is short so that a dead
+/// broker does not stall a web page.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Broker timeout for changes, which may have to wait for a leader election.
+/// The timeout for the web console's broker requests that change something. They may have to wait
+/// for a leader election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Content Security Policy: only same-origin resources, no framing, and no HTML built from strings.
@@ -54,7 +56,7 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// Information about the node.
+/// The facts about a node that the web console displays.
 #[derive(Clone, Debug)]
 pub struct About {
     /// The cluster's id.
@@ -63,7 +65,7 @@ pub struct About {
     pub version: &'static str,
 }
 
-/// The console of a node. It starts no threads before the first request.
+/// The web console of a node. It starts no threads before the first HTTP request.
 #[derive(Debug)]
 pub struct Console {
     about: About,
@@ -197,9 +199,11 @@ fn file(name: &str) -> Response {
     }
 }
 
-/// The parameters of the call `at`: the query string of a GET, or the JSON body of a POST.
+/// Reads the parameters of a request to the console API path `at`: the query string of a GET, or
+/// the JSON body of a POST.
 ///
-/// A dry-run flag becomes the parameter `dry_run` if the call has one, and is an error otherwise.
+/// A dry-run flag becomes the parameter `dry_run` if the endpoint has that parameter. For any other
+/// endpoint the flag is an error.
 async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, Value>, HttpError> {
     if head.method == Method::GET {
         let mut params = Map::new();
@@ -314,7 +318,8 @@ async fn api(
     }
 }
 
-/// The response of `api/session`, which a page requests first.
+/// Builds the response of `api/session`, which describes the cluster and the logged-in user. The
+/// console's web page requests it first.
 fn session_info(
     console: &Console,
     broker_access: &BrokerAccess,
@@ -388,7 +393,8 @@ impl Caller<'_> {
         !matches!(entered, Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied)
     }
 
-    /// Starts a rebalance in the background. It outlives the request.
+    /// Starts a partition rebalance across brokers in the background. It continues after the HTTP
+    /// request has ended.
     fn start_rebalance(&self, params: &Map<String, Value>) -> Result<Value, HttpError> {
         let params = Params::parse(MOVES_START, &[rebalance::THROTTLE], params)?;
         let command = rebalance::command(&params, self.broker_access.advertised.as_deref());
@@ -407,7 +413,7 @@ impl Caller<'_> {
         Ok(json!({ "command": command, "answer": Done::new("the rebalance has started") }))
     }
 
-    /// Runs the endpoint's handler and paginates its report.
+    /// Runs the handler of a console API endpoint, and paginates the result.
     async fn handle(
         &self,
         endpoint: &Endpoint,
@@ -446,7 +452,7 @@ impl Caller<'_> {
         Ok(json!({ "command": command, "answer": answer }))
     }
 
-    /// Produces one record.
+    /// Produces the single record that a console API request describes.
     async fn write(&self, params: Map<String, Value>) -> Result<Value, HttpError> {
         let topic = params.get("topic").and_then(Value::as_str).unwrap_or_default().to_owned();
         let line = params.get("record").unwrap_or(&Value::Null).to_string();

@@ -32,7 +32,8 @@ fn shortened(value: Value, most: usize) -> Value {
     }
 }
 
-/// The `match`, `sort`, `skip` and `limit` parameters. No endpoint uses these names itself.
+/// The request parameters `match`, `sort`, `skip` and `limit`, which filter, sort and paginate the
+/// rows of a console API response. No endpoint uses these names itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Pagination {
     /// The search words that filter the rows. Each word must occur in some string of a row.
@@ -62,8 +63,9 @@ impl Pagination {
         Ok(Self { matching, sort, skip, limit: number("limit", limit)? })
     }
 
-    /// Returns the page and the number of matching rows. In an object, only nested lists are
-    /// truncated.
+    /// Filters, sorts and paginates a JSON array of rows. Returns the requested page and the total
+    /// number of matching rows. If `value` is not an array, only the lists nested in it are
+    /// truncated, and there is no total.
     pub(crate) fn take(&self, value: Value) -> (Value, Option<usize>) {
         let Value::Array(mut rows) = value else {
             return (shortened(value, self.limit.unwrap_or(NESTED_ITEMS_MAX)), None);

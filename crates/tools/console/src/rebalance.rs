@@ -33,7 +33,7 @@ pub(crate) struct RebalanceStatus {
     outcome: Option<RebalanceOutcome>,
 }
 
-/// The result of a finished rebalance.
+/// The result of a finished partition rebalance across brokers.
 #[derive(Clone, Debug, Default, Serialize)]
 struct RebalanceOutcome {
     changed: usize,
@@ -42,7 +42,7 @@ struct RebalanceOutcome {
     error: Option<String>,
 }
 
-/// The most recent rebalance.
+/// The most recent partition rebalance that was started from the web console.
 #[derive(Debug)]
 struct Rebalance {
     since_ms: i64,
@@ -55,11 +55,12 @@ struct Rebalance {
     ended: watch::Receiver<bool>,
 }
 
-/// Allows one rebalance at a time and keeps its result.
+/// Tracks the partition rebalances started from the web console. It allows one at a time and keeps
+/// the latest result.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rebalances(Arc<Mutex<Option<Rebalance>>>);
 
-/// The handle with which the rebalance task reports its result.
+/// The handle with which the background task of a partition rebalance reports its result.
 #[derive(Debug)]
 pub(crate) struct RebalanceHandle {
     rebalances: Rebalances,
@@ -71,7 +72,7 @@ impl Rebalances {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a new rebalance. Returns `None` while another is running.
+    /// Registers a new partition rebalance. Returns `None` while another one is running.
     pub(crate) fn begin(
         &self,
         since_ms: i64,
@@ -87,7 +88,7 @@ impl Rebalances {
         Some(RebalanceHandle { rebalances: self.clone(), ended: sender })
     }
 
-    /// Stops the running rebalance and waits for it to finish.
+    /// Asks the running partition rebalance to stop, and waits until its task has ended.
     pub(crate) async fn stop(&self, env: &keld_env::Env) {
         let ended = self.run().as_mut().filter(|run| run.outcome.is_none()).map(|run| {
             run.is_stopped = true;
@@ -100,7 +101,7 @@ impl Rebalances {
         }
     }
 
-    /// The status of the most recent rebalance, if there was one.
+    /// Returns the status of the most recent partition rebalance, if there was one.
     pub(crate) fn status(&self) -> Option<RebalanceStatus> {
         self.run().as_ref().map(|run| RebalanceStatus {
             running: run.outcome.is_none(),
@@ -113,7 +114,7 @@ impl Rebalances {
 }
 
 impl RebalanceHandle {
-    /// Runs the rebalance until it finishes or is stopped, and records its result.
+    /// Runs the partition rebalance until it finishes or is stopped, and records its result.
     pub(crate) async fn run(self, admin: Admin, params: Params, stop: Stop) {
         let mut outcome = RebalanceOutcome::default();
         let result = rebalance(&admin, &params, stop, &mut outcome).await;

@@ -36,16 +36,18 @@ const COUNT_MAX: usize = 1_000;
 const BYTES: usize = 8 * 1024;
 const BYTES_MAX: usize = 64 << 20;
 
-/// A search drops to idle priority after scanning this many bytes.
+/// A record search is lowered to idle CPU priority after it has scanned this many bytes.
 const SHORT_BYTES_MAX: u64 = 64 << 20;
 
 /// The maximum number of server-sent events buffered for a slow browser.
 const BUFFERED_EVENTS_MAX: usize = 4;
 
-/// Backoff before a live tail is retried.
+/// The backoff before the console retries a live tail, which streams a topic's new records to a
+/// browser.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// A parsed `api/records` request.
+/// A parsed request to the console endpoint `api/records`, which searches or follows a topic's
+/// records.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordsRequest {
     query: RecordQuery,
@@ -102,7 +104,8 @@ impl RecordsRequest {
         Ok(Self { query, is_live, shown })
     }
 
-    /// Starts the search or tail and returns the streaming response.
+    /// Starts searching or following the topic, and returns an HTTP response that streams the
+    /// records as server-sent events.
     pub(crate) fn answer(self, runtime: &ConsoleRuntime, client: Client) -> Response {
         let (events, mut received) = mpsc::channel::<Bytes>(BUFFERED_EVENTS_MAX);
         let permits = if self.is_live { &runtime.tails } else { &runtime.searches };
@@ -166,7 +169,8 @@ impl RecordsRequest {
         events.send(last).await.ok();
     }
 
-    /// Sends one page of records. Runs on the search's own threads.
+    /// Sends one page of matching records to the browser through `events`. Runs on threads
+    /// dedicated to this search.
     async fn page(self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Failure> {
         let is_search = is_search(&self.query);
         let mut records = Records::open(client, &self.query).await?;

@@ -27,7 +27,8 @@ const TAILS_MAX: usize = 100;
 #[derive(Debug)]
 pub(crate) struct ConsoleRuntime {
     pub(crate) env: Env,
-    /// The session of all requests if the listener has no authentication.
+    /// The console session that all requests share if the broker's listener has no authentication.
+    /// `None` if users must log in.
     pub(crate) anonymous: Option<Session>,
     pub(crate) sessions: Sessions,
     pub(crate) searches: Arc<Semaphore>,

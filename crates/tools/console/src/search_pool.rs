@@ -13,13 +13,14 @@ use crate::runtime::start_worker;
 #[derive(Debug)]
 pub(crate) struct SearchPool {
     runtime: Option<OsRuntime>,
-    /// The console's own environment, on which the search's threads are joined, because that can be
-    /// slow on a busy machine.
+    /// The web console's own runtime environment. A finished search's threads are joined there,
+    /// because joining can be slow on a busy machine.
     home: Env,
 }
 
 impl SearchPool {
-    /// Starts the threads and returns an environment that spawns onto them.
+    /// Starts the threads for one record search, and returns them with an `Env` that spawns tasks
+    /// on them.
     pub(crate) fn start(home: &Env) -> std::io::Result<(Self, Env)> {
         let runtime = start_worker(1)?;
         let env = Env { spawn: runtime.spawn(), ..home.clone() };

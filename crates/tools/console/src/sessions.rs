@@ -12,13 +12,14 @@ use keld_env::{Env, Monotonic};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-/// A session expires after being unused for this long.
+/// A web console session expires after being unused for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Beyond this many sessions, the least recently used one is evicted.
+/// The maximum number of web console sessions. Beyond it, the least recently used session is
+/// evicted.
 const SESSIONS_MAX: usize = 1_000;
 
-/// An authenticated or anonymous user.
+/// A web console session of an authenticated or anonymous user.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     /// The name of the authenticated user. `None` for the anonymous user.
@@ -33,7 +34,8 @@ pub(crate) struct Session {
 /// not reveal how much of a guessed secret is right.
 type Digest = Vec<u8>;
 
-/// Active sessions and their last use, by cookie or `Authorization` header.
+/// The active web console sessions with the time of their last use, keyed by the hash of the
+/// session's cookie or `Authorization` header.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions(Mutex<BTreeMap<Digest, (Session, Monotonic)>>);
 
@@ -70,7 +72,8 @@ impl Sessions {
         Ok(cookie)
     }
 
-    /// Adds a session under the secret that the client sends with each request.
+    /// Adds a console session, to be looked up by `secret`, which the HTTP client sends with each
+    /// request.
     pub(crate) fn insert(&self, secret: &str, session: Session, now: Monotonic) {
         let mut entries = self.entries();
         entries.retain(|_, (_, seen)| now.saturating_sub(*seen) < IDLE_TIMEOUT);
@@ -95,7 +98,7 @@ impl Sessions {
         Some(session.clone())
     }
 
-    /// Removes a session.
+    /// Removes the console session that `cookie` identifies.
     pub(crate) fn remove(&self, cookie: &str) {
         self.entries().remove(&key(cookie));
     }

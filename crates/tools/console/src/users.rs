@@ -16,7 +16,7 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("not zero");
 /// The combinations of entity types that can have quotas.
 const KINDS: [&[&str]; 4] = [&["user"], &["client-id"], &["user", "client-id"], &["ip"]];
 
-/// An operation on users or quotas.
+/// A web console operation that lists or changes users or their quotas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum UserOperation {
     Users,
@@ -38,7 +38,7 @@ impl UserOperation {
         })
     }
 
-    /// The equivalent shell command.
+    /// Formats the shell command that does the same as this operation on users or quotas.
     pub(crate) fn command(self, params: &Map<String, Value>, bootstrap: &str) -> String {
         let script = format!("keld kafka-configs --bootstrap-server {}", shell_quote(bootstrap));
         let name =
@@ -153,7 +153,8 @@ async fn quotas(admin: &Admin) -> Result<Value, HttpError> {
     Ok(rows.into())
 }
 
-/// The quota entity that the parameters name. `*` is the default entity.
+/// Builds the quota entity, such as a user or client ID, that the request parameters name. The name
+/// `*` selects the default entity.
 fn entity(params: &Map<String, Value>) -> Result<QuotaEntity, HttpError> {
     let kinds = [("user", "user"), ("client-id", "client_id"), ("ip", "ip")];
     let named = kinds.into_iter().filter_map(|(kind, member)| {

@@ -13,20 +13,21 @@ use keld_ops::command_error::Failure;
 pub enum Argument {
     /// The command-line option takes no value.
     None,
-    /// A required value, with its placeholder for the help.
+    /// The command-line option requires a value. The string is the value's placeholder in `--help`.
     Required(&'static str),
-    /// An optional value, with its placeholder for the help.
+    /// The command-line option takes an optional value. The string is the value's placeholder in
+    /// `--help`.
     Optional(&'static str),
 }
 
-/// An option of a script.
+/// The definition of a command-line option of a Kafka script, such as `kafka-topics.sh`.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionSpec {
-    /// The name, without dashes.
+    /// The name of the command-line option, without its leading dashes.
     pub name: &'static str,
     /// Whether the option takes a value.
     pub argument: Argument,
-    /// The description in `--help`.
+    /// The text that describes the option in `--help`.
     pub help: &'static str,
 }
 
@@ -60,14 +61,14 @@ pub struct CommandSpec {
     pub name: &'static str,
     /// The options that only this subcommand has.
     pub options: &'static [OptionSpec],
-    /// The description in `--help`.
+    /// The text that describes the subcommand in `--help`.
     pub help: &'static str,
 }
 
-/// A short option with its dash, and its long name without dashes.
+/// A short command-line option with its dash, paired with the name of its long form without dashes.
 pub type Short = (&'static str, &'static str);
 
-/// The parsed options of an invocation. Repeated values keep their order.
+/// The parsed command-line options of one run of a Kafka script. Repeated values keep their order.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The subcommand, if the script has any.
@@ -75,7 +76,7 @@ pub struct Options {
     values: BTreeMap<&'static str, Vec<String>>,
     /// Every option with its value, in command-line order.
     sequence: Vec<(&'static str, Option<String>)>,
-    /// The arguments as they were given, for messages.
+    /// The command-line arguments as the user typed them, for use in messages.
     pub line: String,
 }
 
@@ -164,12 +165,13 @@ impl Options {
         self.values.contains_key(name)
     }
 
-    /// The option's last value.
+    /// Returns the value of the command-line option `name`. If the option was repeated, this is the
+    /// last value.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)
     }
 
-    /// All values of the option.
+    /// Returns all values that were given for the command-line option `name`.
     pub fn all(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
     }
@@ -179,7 +181,8 @@ impl Options {
         self.sequence.iter().map(|(name, value)| (*name, value.as_deref()))
     }
 
-    /// Fails if one of `names` was given with different values.
+    /// Fails if any of the command-line options `names` was given more than once with different
+    /// values.
     pub(crate) fn reject_repeated(&self, names: &[&str]) -> Result<(), Failure> {
         let is_repeated = |name: &&&str| self.all(name).windows(2).any(|pair| pair[0] != pair[1]);
         match names.iter().find(is_repeated) {
@@ -207,7 +210,7 @@ impl Options {
             .ok_or_else(|| Failure::usage(format!("Missing required argument \"[{name}]\"")))
     }
 
-    /// Fails unless an option without a value was given.
+    /// Fails unless the command-line flag `name` was given.
     pub fn required_flag(&self, name: &str) -> Result<(), Failure> {
         if self.has(name) {
             return Ok(());
@@ -215,7 +218,7 @@ impl Options {
         Err(Failure::usage(format!("Missing required argument \"[{name}]\"")))
     }
 
-    /// Fails if `name` is combined with one of `others`.
+    /// Fails if the command-line option `name` was given together with any of the options `others`.
     pub fn exclude(&self, name: &str, others: &[&str]) -> Result<(), Failure> {
         match others.iter().find(|other| self.has(name) && self.has(other)) {
             None => Ok(()),
@@ -225,7 +228,8 @@ impl Options {
         }
     }
 
-    /// Returns the one of `names` that was given. Fails if there are none or several.
+    /// Returns which of the command-line options `names` was given. Fails with `message` if none or
+    /// several were given.
     pub fn exactly_one(
         &self,
         names: &[&'static str],
@@ -285,7 +289,7 @@ pub fn help(purpose: &str, specs: &[OptionSpec]) -> String {
     text
 }
 
-/// The help of a script with commands.
+/// Formats the `--help` text of a Kafka script that has subcommands.
 pub fn command_help(purpose: &str, common: &[OptionSpec], commands: &[CommandSpec]) -> String {
     let mut text = help(purpose, common);
     for command in commands {

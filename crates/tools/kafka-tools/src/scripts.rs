@@ -174,7 +174,7 @@ impl Script {
         Self::ALL.iter().find(|(known, _)| *known == base).map(|(_, script)| *script)
     }
 
-    /// Names of all scripts.
+    /// Returns the names of all Apache Kafka scripts that Keld implements.
     pub fn names() -> impl Iterator<Item = &'static str> {
         Self::ALL.iter().map(|(name, _)| *name)
     }
@@ -273,7 +273,8 @@ impl Script {
         }
     }
 
-    /// The single-valued options that select what the script reads or changes.
+    /// Returns the script's options that select what it reads or changes, and that may be given
+    /// only once.
     ///
     /// Kafka rejects them if repeated. Using the last value would silently skip the other targets.
     const fn target_options(self) -> &'static [&'static str] {

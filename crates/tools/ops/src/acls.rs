@@ -9,18 +9,20 @@ use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
 
-/// Resource selectors. A name that ends in `*` is a prefix; `*` alone matches every name.
+/// The resources that an ACL command selects, by type. A name that ends in `*` is a prefix; `*`
+/// alone matches every name.
 #[derive(Clone, Debug, Default)]
 pub struct Resources {
-    /// Topic names.
+    /// The names of the topics that the ACL command selects.
     pub topics: Vec<String>,
-    /// Group IDs.
+    /// The IDs of the groups that the ACL command selects.
     pub groups: Vec<String>,
-    /// Transactional IDs.
+    /// The transactional IDs that the ACL command selects.
     pub transactional_ids: Vec<String>,
     /// Whether the cluster resource is selected.
     pub cluster: bool,
-    /// Whether a trailing `*` is part of the name instead of marking a prefix.
+    /// Whether a trailing `*` is an ordinary character of a resource name, instead of marking the
+    /// name as a prefix.
     pub literal: bool,
 }
 
@@ -92,7 +94,7 @@ pub fn operation_on(text: &str, resource_type: ResourceType) -> Result<AclOperat
     Err(Failure::usage(format!("operation {text} does not apply to a {kind}; use all, {names}")))
 }
 
-/// An ACL as it is listed.
+/// An ACL in the form in which the CLI and the console display it.
 #[derive(Clone, Debug, Serialize)]
 pub struct AclReport {
     principal: String,
@@ -109,7 +111,7 @@ pub struct AclReport {
     pub literal: bool,
 }
 
-/// Converts ACLs to their reports.
+/// Converts ACLs to the form in which they are displayed.
 pub fn reports(acls: &[Acl]) -> Vec<AclReport> {
     let reports = acls.iter().map(|acl| {
         let is_prefix = acl.pattern == PatternType::Prefixed;
@@ -165,9 +167,10 @@ pub async fn list(
 pub struct AclRequest {
     /// The principal, as `Type:name` or a user name.
     pub principal: String,
-    /// Operation names. When removing, empty matches every operation.
+    /// The names of the ACL operations, such as `read`. When ACLs are removed, an empty list
+    /// matches every operation.
     pub operations: Vec<String>,
-    /// The resources. At least one is required.
+    /// The resources that the ACLs apply to. At least one is required.
     pub resources: Resources,
 }
 
@@ -198,7 +201,7 @@ pub async fn add(
     Ok(acls)
 }
 
-/// Deletes the selected ACLs on every host and returns them.
+/// Deletes the ACLs that `request` selects, whichever client host they apply to, and returns them.
 pub async fn remove(admin: &Admin, request: &AclRequest) -> Result<Vec<Acl>, Failure> {
     let principal = parse_principal(&request.principal)?;
     let operations = request.operations.iter().map(|text| parse_operation(text).map(Some));

@@ -28,7 +28,8 @@ use crate::pipes::Pipes;
 use crate::progress_reporter::Monitor;
 use crate::registry::SchemaRegistry;
 
-/// The description of one change. It never contains secrets.
+/// The displayable description of one change that `keld apply` makes to a cluster. It never
+/// contains secrets.
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangeReport {
     /// The kind of change: `create`, `change` or `delete`.
@@ -68,7 +69,8 @@ pub struct ApplyPlan {
 }
 
 impl ApplyPlan {
-    /// Compares the directory with the cluster, and has the cluster validate every change.
+    /// Builds the plan for `keld apply`: compares the resources declared in a directory with the
+    /// cluster, and has the cluster validate every change.
     pub async fn new(
         admin: Admin,
         directory: &Path,
@@ -105,22 +107,24 @@ impl ApplyPlan {
         Ok(Self { desired, cluster, options, plan })
     }
 
-    /// A short hash that identifies the changes.
+    /// Returns a short hash that identifies this plan's list of changes.
     pub fn id(&self) -> String {
         self.plan.id()
     }
 
-    /// The changes, in the order in which they are applied.
+    /// Returns the plan's changes to the cluster, in the order in which they are applied.
     pub fn changes(&self) -> Vec<ChangeReport> {
         self.plan.changes.iter().map(ChangeReport::of).collect()
     }
 
-    /// The first change that can destroy something that a later apply cannot restore.
+    /// Returns the plan's first destructive change, if any. A change is destructive if a later
+    /// `keld apply` may be unable to restore what it removes.
     pub fn first_destructive(&self) -> Option<ChangeReport> {
         self.plan.changes.iter().find(|change| change.is_destructive()).map(ChangeReport::of)
     }
 
-    /// Notes about the differences that the plan leaves in place.
+    /// Returns notes about the differences between the declared state and the cluster that this
+    /// plan does not remove.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = self.plan.notes.clone();
         if !self.plan.left.is_empty() {
@@ -140,7 +144,8 @@ impl ApplyPlan {
         Ok(())
     }
 
-    /// Fails if the cluster has changed since planning, for example during a confirmation prompt.
+    /// Fails if the cluster has changed since this plan was computed, for example while the user
+    /// was at a confirmation prompt.
     pub async fn check_current(&self) -> Outcome {
         let state = self.cluster.read_state(&self.desired).await?;
         if plan(&self.desired, &state, self.options)?.id() == self.id() {

@@ -102,7 +102,7 @@ impl Head {
     }
 }
 
-/// Topic metadata stored in an archive.
+/// The metadata of a topic, as stored in its backup archive file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SavedTopic {
     /// The topic name.

@@ -77,7 +77,8 @@ pub fn add_pairs(properties: &mut Properties, pairs: &[String]) {
     }
 }
 
-/// Suggests a replacement for a config name that the resource type does not have.
+/// Suggests the config name that the user probably meant, when the resource type has no config of
+/// the given name.
 pub fn meant<'a>(
     resource: ConfigResourceType,
     settings: impl IntoIterator<Item = (&'a str, &'a str)>,

@@ -8,16 +8,17 @@ use keld_types::ErrorCode;
 /// The error of a failed command.
 #[derive(Debug)]
 pub enum Failure {
-    /// The command line is invalid. Scripts print their help after the message.
+    /// The command line is invalid. The Kafka scripts, such as `kafka-topics`, print their help
+    /// text after this message.
     Usage(String),
-    /// An operation failed.
+    /// The command line was valid, but the command failed while running.
     Failed {
         /// The error message.
         message: String,
-        /// A suggested fix.
+        /// A suggestion for how the user can fix the error.
         hint: Option<String>,
     },
-    /// The error has already been printed.
+    /// The command failed and has already printed its error, so nothing more is printed.
     Silent,
 }
 
@@ -30,7 +31,7 @@ impl Failure {
         Self::Failed { message: message.into(), hint: None }
     }
 
-    /// An error in the request itself.
+    /// Creates a usage error, for a command line or request that is itself invalid.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::Usage(message.into())
     }
@@ -41,7 +42,8 @@ impl Failure {
             .with_hint("check the name with `keld topic list`")
     }
 
-    /// A broker's error about a topic, with the topic's name.
+    /// Creates a command error from an error that a broker returned for `topic`. The message names
+    /// the topic.
     pub fn of_topic(topic: impl Display, error: &ApiError) -> Self {
         if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
             return Self::unknown_topic(topic);
@@ -64,7 +66,7 @@ impl Failure {
         }
     }
 
-    /// The message without the hint.
+    /// Returns the error message without the suggested fix.
     pub fn message(&self) -> &str {
         match self {
             Self::Usage(message) | Self::Failed { message, .. } => message,

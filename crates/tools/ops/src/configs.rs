@@ -11,10 +11,11 @@ use crate::arguments::{meant, settings};
 use crate::command_error::Failure;
 use crate::kafka_messages::kafka_message;
 
-/// The `ConfigEntry::source` of a static broker config and of a built-in default.
+/// The values of `ConfigEntry::source` that mean a static broker config (4) and a built-in default
+/// (5).
 const STATIC_SOURCES: [i8; 2] = [4, 5];
 
-/// A config of a resource.
+/// One config of a resource, such as a topic or a broker, with its current value.
 #[derive(Clone, Debug, Serialize)]
 pub struct ConfigValue {
     name: String,
@@ -51,7 +52,7 @@ pub async fn get(
 pub struct AlterRequest {
     /// The resource whose configs are changed, such as a topic or a broker.
     pub resource: ConfigResource,
-    /// The config names and their operations.
+    /// The names of the configs to change, each with the operation to apply, such as set or delete.
     pub operations: Vec<(String, ConfigOperation)>,
     /// Whether to validate the changes without applying them.
     pub validate_only: bool,
@@ -65,7 +66,7 @@ impl AlterRequest {
         Ok(Self { resource: parse_resource(resource)?, operations, validate_only: false })
     }
 
-    /// Parses a request that removes overrides.
+    /// Builds a request that removes the config overrides `names` from `resource`.
     pub fn unset(resource: &str, names: Vec<String>) -> Result<Self, Failure> {
         let operations = names.into_iter().map(|name| (name, ConfigOperation::Delete)).collect();
         Ok(Self { resource: parse_resource(resource)?, operations, validate_only: false })
@@ -75,7 +76,7 @@ impl AlterRequest {
 /// The result of changing configs.
 #[derive(Clone, Debug, Serialize)]
 pub struct Altered {
-    /// One sentence that says what changed.
+    /// One sentence for the user that says which configs were changed.
     pub done: String,
     /// A warning about an unknown config name that the broker accepted.
     #[serde(skip)]
@@ -164,7 +165,7 @@ fn parse_setting(text: &str) -> Result<(String, ConfigOperation), Failure> {
     })
 }
 
-/// The documentation of a config in one scope.
+/// The documentation of a config for one resource type, such as topics or brokers.
 #[derive(Clone, Debug, Serialize)]
 pub struct ConfigDoc {
     /// The config name.
@@ -174,11 +175,12 @@ pub struct ConfigDoc {
     /// The value type, such as `long`.
     #[serde(rename = "type")]
     pub value_type: String,
-    /// The default value.
+    /// The config's default value, if it has one.
     pub default: Option<&'static str>,
-    /// The valid values. Empty if there is no constraint.
+    /// A description of the config's valid values. Empty if there is no constraint.
     pub valid: String,
-    /// [`ConfigDoc::HONOURED`], or the reason why the config has no effect or is refused.
+    /// Whether Keld supports the config: [`ConfigDoc::HONOURED`] if it takes effect, or else the
+    /// reason why it has no effect or is refused.
     pub support: String,
     /// The text that explains what the config does.
     #[serde(rename = "what")]
@@ -190,7 +192,8 @@ impl ConfigDoc {
     pub const HONOURED: &str = "honoured";
 }
 
-/// Returns a config's documentation in each scope that has it. Needs no broker.
+/// Returns the documentation of the config `name`, once for each resource type that has it. Needs
+/// no broker.
 pub fn explain(name: &str) -> Result<Vec<ConfigDoc>, Failure> {
     let scopes = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics, Scope::Link];
     let definitions = scopes.into_iter().filter_map(|scope| keld_config::definition(scope, name));

@@ -39,7 +39,8 @@ const CONCURRENT_GROUPS_MAX: usize = 16;
 /// Maximum number of slow requests reported.
 const SLOW_MAX: usize = 5;
 
-/// Seconds added to the sampling time to get the request timeout.
+/// The seconds that `keld why` adds to its sampling time to get the timeout for its requests to
+/// brokers.
 const TIMEOUT_MARGIN_S: u32 = 3;
 
 /// The default time in seconds for which `keld why` samples the brokers' activity.
@@ -51,11 +52,11 @@ pub const SAMPLE_SECONDS_MAX: u32 = 10;
 /// The type of the resource to diagnose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResourceKind {
-    /// The name to diagnose is that of a topic.
+    /// The resource to diagnose is a topic.
     Topic,
-    /// The name to diagnose is a group ID.
+    /// The resource to diagnose is a consumer group.
     Group,
-    /// A client ID or a user.
+    /// The resource to diagnose is a client, identified by its client ID or user name.
     Client,
 }
 
@@ -72,10 +73,12 @@ impl FromStr for ResourceKind {
     }
 }
 
-/// A request for a diagnosis.
+/// A request of `keld why`, which diagnoses what is delaying a topic, a group, a client or the
+/// whole cluster.
 #[derive(Clone, Debug)]
 pub struct WhyRequest {
-    /// A topic, group, client ID or user. `None` is the whole cluster.
+    /// The name of the topic, group, client ID or user to diagnose. `None` diagnoses the whole
+    /// cluster.
     pub name: Option<String>,
     /// The type of the resource to diagnose. Needed only if its name is ambiguous.
     pub kind: Option<ResourceKind>,
@@ -91,25 +94,26 @@ impl WhyRequest {
     }
 }
 
-/// The result of a diagnosis.
+/// The result of `keld why`: the causes of delay found for a resource, and the related metrics.
 #[derive(Clone, Debug, Serialize)]
 pub struct Diagnosis {
     /// The type of the diagnosed resource: `cluster`, `topic`, `group` or `client`.
     pub kind: &'static str,
-    /// The resource's name. The cluster has none.
+    /// The name of the diagnosed topic, group or client. `None` if the whole cluster was diagnosed.
     pub name: Option<String>,
     /// The causes of delay, most severe first.
     pub causes: Vec<Cause>,
-    /// The status to show when no cause is found.
+    /// A summary of the resource's activity, to show when no cause of delay is found.
     pub summary: String,
-    /// The metrics of the last 24 hours.
+    /// The values of the diagnosed resource's metrics over the last 24 hours.
     #[serde(rename = "day")]
     pub history: Vec<MetricHistory>,
     /// The slowest requests of the last hour.
     pub slow: Vec<SlowRequestReport>,
 }
 
-/// Samples the cluster and diagnoses the resource.
+/// Samples the brokers' activity, and diagnoses what is delaying the topic, group, client or
+/// cluster that `request` names.
 pub async fn explain(admin: &Admin, request: &WhyRequest) -> Result<Diagnosis, Failure> {
     if request.sample_seconds > SAMPLE_SECONDS_MAX {
         return Err(Failure::usage(format!("the sampling time is at most {SAMPLE_SECONDS_MAX} s")));
@@ -118,7 +122,7 @@ pub async fn explain(admin: &Admin, request: &WhyRequest) -> Result<Diagnosis, F
     diagnose_subject(admin, subject(admin, request).await?, request.sample_seconds).await
 }
 
-/// Resolves the name to a topic, a group or a client.
+/// Determines whether the name in the diagnosis request is that of a topic, a group or a client.
 async fn subject(admin: &Admin, why: &WhyRequest) -> Result<Subject, Failure> {
     let Some(name) = why.name.clone() else { return Ok(Subject::Cluster) };
     if let Some(kind) = why.kind {
@@ -242,7 +246,8 @@ async fn of_group(
     Ok((causes.collect(), summary))
 }
 
-/// Diagnoses a client through its quotas, the slowest topic that it writes to, and its groups.
+/// Diagnoses what is delaying a client, by examining its quotas, the slowest topic that it writes
+/// to, and its consumer groups.
 async fn of_client(
     admin: &Admin,
     name: &str,

@@ -8,13 +8,14 @@ use keld_types::BrokerId;
 
 use crate::command_error::Failure;
 
-/// The error for a user who may not query the diagnostics.
+/// Creates the error for a user who is not authorized to query the brokers' diagnostics.
 pub(crate) fn unauthorized() -> Failure {
     Failure::failed("broker diagnostics require the DESCRIBE_CONFIGS permission on the cluster")
         .with_hint("have a super user run `keld acl add NAME describe-configs --cluster`")
 }
 
-/// Sends the query to every broker. The response of an Apache Kafka broker is `None` or empty.
+/// Sends a Keld diagnostics query to every broker. Apache Kafka brokers do not support it, so their
+/// response is `None` or empty.
 pub(crate) async fn query_brokers(
     admin: &Admin,
     query: &DiagnosticsQuery,

@@ -20,7 +20,8 @@ pub fn text(path: &str) -> Result<String, Failure> {
     text.map_err(|error| Failure::failed(format!("{path}: {error}")))
 }
 
-/// Reads a Java properties file and resolves its variables. Empty if `path` is `None`.
+/// Reads a Java properties file and resolves the config provider references in it. Returns empty
+/// properties if `path` is `None`.
 pub fn properties(path: Option<&str>) -> Result<Properties, Failure> {
     let Some(path) = path else { return Ok(Properties::new()) };
     let properties = Properties::read(bytes(path)?)

@@ -120,8 +120,8 @@ pub fn aborted(
     })
 }
 
-/// Whether a coordinator knows the open transaction and so will complete it. A coordinator lists
-/// the participating partitions that have no marker yet.
+/// Whether a transaction coordinator still tracks the open transaction, and so will complete it. A
+/// coordinator lists those partitions of a transaction that have no commit or abort marker yet.
 fn is_known(
     open: &Open,
     ids: &BTreeMap<ProducerId, TransactionalId>,

@@ -11,7 +11,7 @@ use keld_types::base64;
 use keld_types::{PartitionIndex, TopicName};
 use serde_json::{Map, Value, json};
 
-/// The encoding of bytes that are not valid UTF-8.
+/// How a record's JSON form represents a key or value that is not valid UTF-8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Binary {
     /// Non-UTF-8 bytes are written as base64, in the JSON fields `key_base64` and `value_base64`.
@@ -76,12 +76,12 @@ fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>, binar
     }
 }
 
-/// A parsed input line.
+/// A record parsed from one line of JSON input.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Line {
-    /// The record's original topic.
+    /// The topic that the JSON line names as the record's origin, if any.
     pub topic: Option<String>,
-    /// The record's original partition.
+    /// The partition that the JSON line names as the record's origin, if any.
     pub partition: Option<PartitionIndex>,
     /// The record, addressed to the target topic with no partition set.
     pub record: ProducerRecord,
@@ -117,7 +117,8 @@ fn header(value: &Value) -> Result<Header, String> {
     Ok(Header { key, value: get(object, "value")?.flatten() })
 }
 
-/// The bytes of a field: `None` when it is missing, `Some(None)` when it is null.
+/// Reads the JSON field `name` as bytes. Returns `None` if the field is missing, and `Some(None)`
+/// if it is null.
 fn get(object: &Map<String, Value>, name: &str) -> Result<Option<Option<Bytes>>, String> {
     for binary in [Binary::Base64, Binary::Hex] {
         let exact = format!("{name}_{}", binary.name());

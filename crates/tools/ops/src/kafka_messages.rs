@@ -12,7 +12,8 @@ pub fn kafka_message(error: &ApiError) -> String {
     }
 }
 
-/// Like `kafka_message`, prefixed with the Java exception class.
+/// Formats a broker's error as Kafka's tools print it, with the name of the Java exception class
+/// before the message.
 pub fn exception(error: &ApiError) -> String {
     let name = match error.code {
         ErrorCode::GROUP_ID_NOT_FOUND => "GroupIdNotFoundException",

@@ -22,9 +22,10 @@ enum FormatToken {
     Headers,
 }
 
-/// A parsed format: `%t` topic, `%p` partition, `%o` offset, `%k` key, `%K` its length, `%s` value,
-/// `%S` its length, `%R` its length in 4 bytes, `%T` timestamp, `%h` headers, `%%` a percent sign;
-/// `\n \r \t \0 \\` and `\xNN` as in C.
+/// A parsed `kcat`-style format string for printing records. Its placeholders are `%t` topic, `%p`
+/// partition, `%o` offset, `%k` key, `%K` key length, `%s` value, `%S` value length, `%R` value
+/// length in 4 bytes, `%T` timestamp, `%h` headers and `%%` a percent sign. The escapes
+/// `\n \r \t \0 \\` and `\xNN` work as in C.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Format(Vec<FormatToken>);
 

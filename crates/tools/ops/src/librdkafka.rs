@@ -6,7 +6,8 @@ use keld_config::Properties;
 use crate::command_error::Failure;
 use crate::files;
 
-/// librdkafka's names with the Java names that have the same meaning.
+/// The names of librdkafka properties, each with the Java client property that has the same
+/// meaning.
 const ALIASES: [(&str, &str); 13] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
@@ -23,11 +24,13 @@ const ALIASES: [(&str, &str); 13] = [
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
 ];
 
-/// librdkafka's names of PEM files, with the Java properties that hold such a file's contents.
+/// The librdkafka properties that name a PEM file, each with the Java client property that takes
+/// that file's contents.
 const PEM_FILES: [(&str, &str); 2] =
     [("ssl.certificate.location", CERTIFICATE_CHAIN), ("ssl.key.location", KEY)];
 
-/// Values that differ between the clients, as (property, librdkafka's value, Java's value).
+/// The property values that librdkafka and the Java client spell differently, as (property,
+/// librdkafka's value, Java's value).
 const VALUES: [(&str, &str, &str); 5] = [
     ("auto.offset.reset", "smallest", "earliest"),
     ("auto.offset.reset", "largest", "latest"),
@@ -49,8 +52,9 @@ pub fn is_translated(name: &str) -> bool {
         || ALIASES.iter().chain(&PEM_FILES).any(|(alias, _)| *alias == name)
 }
 
-/// Merges sources of client properties in either dialect into Java properties. A later source
-/// overrides an earlier one. Within one source, the Java name takes precedence.
+/// Merges several sets of client properties into one with the Java client's names. Each set may use
+/// librdkafka or Java names. A later set overrides an earlier one. Within one set, the Java name
+/// takes precedence.
 pub fn merge(sources: &[Properties]) -> Result<Properties, Failure> {
     let mut merged = Properties::new();
     for source in sources {

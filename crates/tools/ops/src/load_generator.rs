@@ -23,10 +23,10 @@ const IN_FLIGHT_MAX: usize = 200_000;
 /// Minimum size in bytes of the random text from which payloads are sliced.
 const TEXT_BYTES_MIN: usize = 1 << 20;
 
-/// Record and byte counts with a latency histogram.
+/// The statistics of a load test: record and byte counts, and a latency histogram.
 #[derive(Clone, Debug)]
 pub struct LoadResult {
-    /// The number of records.
+    /// The number of records that the load test produced or consumed.
     pub records: u64,
     /// The total size of the records' keys and values, in bytes.
     pub bytes: u64,
@@ -55,7 +55,7 @@ impl LoadResult {
             .saturating_record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1));
     }
 
-    /// Merges the statistics of another run.
+    /// Adds the counts and latencies of the load test result `other` to this one.
     pub fn add(&mut self, other: &Self) {
         self.records += other.records;
         self.bytes += other.bytes;
@@ -78,14 +78,15 @@ impl LoadResult {
     }
 }
 
-/// Statistics shared between a measuring task and the reporter.
+/// Collects a load test's statistics. It is shared between the task that measures them and the task
+/// that prints them.
 #[derive(Clone, Debug, Default)]
 pub struct LoadRecorder(Arc<Mutex<Counted>>);
 
 #[derive(Debug, Default)]
 struct Counted {
     all: LoadResult,
-    /// Statistics since the last `take_recent`.
+    /// The load test's statistics since the last call of `take_recent`.
     recent: LoadResult,
     failed: u64,
     failure: Option<ClientError>,
@@ -108,7 +109,7 @@ impl LoadRecorder {
         }
     }
 
-    /// The statistics since the start.
+    /// Returns the statistics gathered since the load test started.
     pub fn all(&self) -> LoadResult {
         self.counted().all.clone()
     }
@@ -128,7 +129,8 @@ impl LoadRecorder {
     }
 }
 
-/// Payloads of random letters, so that compression cannot shrink them to nothing.
+/// Generates record values for load tests. They consist of random letters, so that compression
+/// cannot shrink them to nothing.
 #[derive(Clone, Debug)]
 pub struct RandomPayload {
     text: Bytes,
@@ -160,9 +162,9 @@ impl RandomPayload {
 pub struct Load {
     /// The topic to produce to.
     pub topic: TopicName,
-    /// Records per second. `None` means unthrottled.
+    /// The target produce rate in records per second. `None` means as fast as possible.
     pub rate: Option<f64>,
-    /// Maximum number of records.
+    /// The number of records after which the producer workload stops.
     pub records: u64,
     /// The time at which the workload stops, if it has a time limit.
     pub until: Option<Monotonic>,
@@ -219,7 +221,8 @@ async fn await_ack(sent: InFlight) -> (Option<ClientError>, Monotonic, usize) {
     (sent.delivery.await.err(), sent.at, sent.bytes)
 }
 
-/// Records ack latencies. Runs concurrently with the sending task.
+/// Awaits the acks of produced records and measures their latencies. Runs concurrently with the
+/// task that sends the records.
 async fn collect(
     clock: Arc<dyn Clock>,
     mut sent: mpsc::Receiver<InFlight>,
@@ -248,7 +251,8 @@ async fn collect(
     over.send(()).ok();
 }
 
-/// Consumes until `records` have arrived, the deadline passes, or nothing arrives for `idle_timeout`.
+/// Consumes for a load test until the number `records` is reached, the deadline passes, or no
+/// record arrives for `idle_timeout`.
 pub async fn consume(
     env: &Env,
     consumer: &mut Consumer,

@@ -21,18 +21,18 @@ use crate::command_error::Failure;
 use crate::report::Done;
 use crate::text::shell_quote;
 
-/// How long `create` waits for a new pipe to start or fail.
+/// How long `create` waits for a new pipe (built-in connector) to start or fail.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A pipe to create.
+/// The definition of a pipe (built-in connector) to create.
 #[derive(Clone, Debug)]
 pub struct NewPipe {
-    /// The pipe name.
+    /// The name of the pipe (built-in connector) to create.
     pub name: String,
-    /// The settings, such as `source=http`.
+    /// The settings of the pipe (built-in connector), such as `source=http`.
     pub settings: BTreeMap<String, String>,
-    /// Whether to replace an existing pipe of the same name.
+    /// Whether to replace an existing pipe (built-in connector) of the same name.
     pub replace: bool,
 }
 
@@ -46,17 +46,19 @@ pub fn parse_settings(pairs: &[String]) -> Result<BTreeMap<String, String>, Fail
     settings.collect()
 }
 
-/// The result of creating a pipe.
+/// The result of creating a pipe (built-in connector).
 #[derive(Clone, Debug, Serialize)]
 pub struct Created {
-    /// One sentence about the pipe's state.
+    /// One sentence for the user about the state of the newly created pipe (built-in connector).
     pub done: String,
-    /// [`NOT_RUNNING_HINT`] if no node started the pipe in time.
+    /// A hint for the user, [`NOT_RUNNING_HINT`], if no node started the new pipe (built-in
+    /// connector) in time.
     #[serde(skip)]
     pub hint: Option<&'static str>,
 }
 
-/// Creates a pipe and waits for it to start, because most errors appear right after the start.
+/// Creates a pipe (built-in connector) and waits for it to start, because most errors appear right
+/// after the start.
 pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
     let NewPipe { name, settings, replace } = pipe;
     let pipes = Pipes::of(admin);
@@ -99,25 +101,26 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
     Ok(Created { hint: Some(NOT_RUNNING_HINT), ..created("was created") })
 }
 
-/// Pauses a pipe.
+/// Pauses the pipe (built-in connector) `name`.
 pub async fn pause(admin: &Admin, name: &str) -> Result<Done, Failure> {
     Pipes::of(admin).change(Change::Pause(name.to_owned())).await?;
     Ok(Done::new(format!("pipe {name} is paused")))
 }
 
-/// Resumes a paused pipe.
+/// Resumes the paused pipe (built-in connector) `name`.
 pub async fn resume(admin: &Admin, name: &str) -> Result<Done, Failure> {
     Pipes::of(admin).change(Change::Resume(name.to_owned())).await?;
     Ok(Done::new(format!("pipe {name} is resumed")))
 }
 
-/// Deletes a pipe and keeps its topics.
+/// Deletes the pipe (built-in connector) `name`, and keeps its topics.
 pub async fn delete(admin: &Admin, name: &str) -> Result<Done, Failure> {
     Pipes::of(admin).change(Change::Delete(name.to_owned())).await?;
     Ok(Done::new(format!("pipe {name} is deleted; its topics are kept")))
 }
 
-/// Replaces the criticality classes.
+/// Replaces the definitions of the event classes, by which pipes (built-in connectors) rank their
+/// events from most to least critical.
 pub async fn set_classes(
     admin: &Admin,
     settings: BTreeMap<String, String>,
@@ -126,7 +129,8 @@ pub async fn set_classes(
     Ok(Done::new("the classes are updated"))
 }
 
-/// A criticality class and its settings.
+/// The name and settings of an event class, one of the criticality levels into which pipes
+/// (built-in connectors) sort their events.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClassSummary {
     class: String,
@@ -146,7 +150,8 @@ enum ClassSetting {
     Text(String),
 }
 
-/// Lists the criticality classes.
+/// Lists the event classes, the criticality levels into which pipes (built-in connectors) sort
+/// their events.
 pub async fn classes(admin: &Admin) -> Result<Vec<ClassSummary>, Failure> {
     let classes = Pipes::of(admin).state().await?.classes;
     let settings = classes.settings();

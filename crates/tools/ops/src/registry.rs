@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::command_error::Failure;
 
-/// An error response from the registry.
+/// An error response from the Schema Registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RegistryRefusal {
     /// The Schema Registry error code, such as 40401.
@@ -45,12 +45,13 @@ impl fmt::Debug for SchemaRegistry {
 }
 
 impl SchemaRegistry {
-    /// Opens the schemas of the cluster that `client` connects to.
+    /// Creates a Schema Registry handle for the cluster that `client` connects to.
     pub fn open(env: &Env, client: Client) -> Self {
         Self(Registry::start(env, client, ServerInfo::default()))
     }
 
-    /// Like `open`, but fails at once if no broker is reachable.
+    /// Creates a Schema Registry handle for the cluster that `client` connects to. Unlike `open`,
+    /// it fails at once if no broker is reachable.
     pub async fn connect(client: &Client) -> Result<Self, Failure> {
         let env = client.env();
         Ok(Self::open(env, Client::connect(env.clone(), client.config().clone()).await?))

@@ -4,32 +4,34 @@ use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
 
-/// The report of a change that has nothing to return but a confirmation.
+/// The result of a command that changes something and returns only a confirmation message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Done {
-    /// One sentence that says what changed.
+    /// One sentence for the user that says what the command changed.
     pub done: String,
 }
 
 impl Done {
-    /// Creates the report from its sentence.
+    /// Creates a command's result from the confirmation message `text`.
     pub fn new(text: impl Into<String>) -> Self {
         Self { done: text.into() }
     }
 }
 
-/// The report of an operation on several objects that may fail for only some of them.
+/// The result of a command that acts on several objects, such as topics, and may fail for only some
+/// of them.
 #[derive(Debug)]
 #[must_use]
 pub struct Partial<T> {
-    /// The report on the objects for which the operation succeeded.
+    /// The results for those objects, such as topics, on which the command succeeded.
     pub report: T,
-    /// The last error, if there was any.
+    /// `Ok` if the command succeeded for every object, or else the error of the last one that
+    /// failed.
     pub outcome: Outcome,
 }
 
 impl<T> Partial<T> {
-    /// The report if nothing failed.
+    /// Returns the results if the command succeeded for every object, or else the last error.
     pub fn into_result(self) -> Result<T, Failure> {
         self.outcome.map(|()| self.report)
     }

@@ -12,7 +12,8 @@ use crate::acls::{self, AclRequest, Resources, parse_principal};
 use crate::command_error::Failure;
 use crate::text::shell_quote;
 
-/// A role's members and permissions.
+/// An access control role, with the users and groups that have it and the permissions that it
+/// grants.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Role {
     role: String,
@@ -21,7 +22,7 @@ pub struct Role {
     permissions: BTreeSet<String>,
 }
 
-/// Lists all roles, or only the role `name`, which must exist.
+/// Lists all access control roles, or only the role `name`, which must exist.
 pub async fn list(admin: &Admin, name: Option<&str>) -> Result<Vec<Role>, Failure> {
     let mut roles = roles_of(&admin.describe_acls(&AclFilter::ALL).await?);
     if let Some(name) = name {
@@ -34,7 +35,8 @@ pub async fn list(admin: &Admin, name: Option<&str>) -> Result<Vec<Role>, Failur
     Ok(roles)
 }
 
-/// Grants permissions to a role, which creates the role. Returns the new ACLs.
+/// Grants permissions to an access control role, and thereby creates the role if it is new. Returns
+/// the new ACLs.
 pub async fn allow(
     admin: &Admin,
     role: &str,
@@ -46,7 +48,7 @@ pub async fn allow(
     acls::add(admin, &request, Permission::Allow, hosts).await
 }
 
-/// Revokes permissions from a role. Returns the removed ACLs.
+/// Revokes permissions from an access control role. Returns the removed ACLs.
 pub async fn revoke(
     admin: &Admin,
     role: &str,
@@ -56,12 +58,12 @@ pub async fn revoke(
     acls::remove(admin, &AclRequest { principal: principal_of(role)?, operations, resources }).await
 }
 
-/// The result of assigning a role.
+/// The result of assigning an access control role to users and groups.
 #[derive(Clone, Debug)]
 pub struct Assignment {
-    /// The new ACLs, one for each member.
+    /// The ACLs that were created to assign the role, one for each user or group.
     pub acls: Vec<Acl>,
-    /// A warning if the role has no permissions.
+    /// A warning if the access control role that was assigned grants no permissions.
     pub warning: Option<String>,
 }
 
@@ -127,7 +129,8 @@ fn permissions(role: &str) -> Result<AclFilter, Failure> {
     Ok(AclFilter { principal: Some(principal_of(role)?), ..AclFilter::ALL })
 }
 
-/// Extracts the roles from a list of ACLs.
+/// Reconstructs the access control roles, with their members and permissions, from the ACLs in
+/// which they are stored.
 fn roles_of(acls: &[Acl]) -> Vec<Role> {
     let mut roles = BTreeMap::<String, Role>::new();
     for acl in acls {

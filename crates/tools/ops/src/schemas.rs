@@ -11,12 +11,14 @@ use crate::text::shell_quote;
 /// How record values are encoded and decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ValueFormat {
-    /// Raw bytes.
+    /// Record values are raw bytes, and no schema is applied.
     #[default]
     Raw,
-    /// Avro with a registered schema, written as JSON.
+    /// Record values are stored as Avro with a Schema Registry schema. The user reads and writes
+    /// them as JSON.
     Avro,
-    /// Use the registered schema. When consuming, values without one are printed raw.
+    /// Record values are encoded with their Schema Registry schema, whatever its format. When
+    /// consuming, values without a schema are printed raw.
     Auto,
 }
 
@@ -35,13 +37,14 @@ impl From<SchemaFault> for Failure {
 pub struct Schemas(keld_client::Schemas);
 
 impl Schemas {
-    /// Creates a lazily loaded schema cache, or `None` for `Raw`.
+    /// Creates a cache that loads Schema Registry schemas on demand. Returns `None` for
+    /// `ValueFormat::Raw`, which needs no schemas.
     pub fn new(client: &Client, format: ValueFormat) -> Option<Self> {
         (format != ValueFormat::Raw).then(|| Self(keld_client::Schemas::new(client)))
     }
 
-    /// Decodes a value for display. If that fails, returns the raw value for `Auto` and an error
-    /// line otherwise.
+    /// Decodes a record value with its schema, for display. If decoding fails, returns the raw
+    /// value for `ValueFormat::Auto`, and an error message for the other formats.
     pub async fn shown(&mut self, format: ValueFormat, value: Bytes) -> Result<Bytes, Failure> {
         match self.decode(&value).await {
             Ok(text) => Ok(text.into()),

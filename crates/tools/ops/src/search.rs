@@ -21,13 +21,14 @@ pub struct Search {
     /// The record filter in the form that is sent with fetch requests, so that brokers can apply
     /// it.
     sought: Option<FetchFilter>,
-    /// After a broker has ignored the filter, the number of fetches left to send without it before
-    /// trying again.
+    /// The number of fetches still to send without the record filter, after a broker has ignored
+    /// that filter. At 0, the filter is sent again.
     untold: AtomicU32,
 }
 
 impl Search {
-    /// Parses patterns and conditions. Returns `None` if there are none.
+    /// Builds a record filter from regular expressions and field conditions. Returns `None` if
+    /// neither is given.
     pub fn new(
         patterns: &[String],
         ignore_case: bool,
@@ -44,12 +45,12 @@ impl Search {
         Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
     }
 
-    /// Whether a condition refers to a JSON field of the value.
+    /// Whether any condition of this record filter refers to a JSON field of the record value.
     pub fn reads_value_fields(&self) -> bool {
         self.tests.reads_value_fields()
     }
 
-    /// Whether the record matches.
+    /// Whether `record` matches all patterns and conditions of this filter.
     pub fn finds(&self, record: &ConsumerRecord) -> bool {
         let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =
             record.clone();

@@ -19,22 +19,22 @@ use crate::command_error::Failure;
 use crate::files::properties;
 use crate::text::shell_quote;
 
-/// Findings with the brokers that they apply to.
+/// The findings of a security audit, each with the brokers that it applies to.
 type Findings = BTreeMap<Finding, Vec<String>>;
 
-/// The result of an audit.
+/// The result of a security audit of a cluster or a broker configuration file.
 #[derive(Clone, Debug, Serialize)]
 pub struct SecurityReport {
     /// The audited cluster or file.
     #[serde(rename = "what")]
     pub target: String,
-    /// Whether there is no critical finding and no warning.
+    /// Whether the security audit found no critical problem and no warning.
     pub secure: bool,
-    /// The findings, most severe first.
+    /// The findings of the security audit, most severe first.
     pub findings: Vec<LocatedFinding>,
 }
 
-/// A finding and the brokers that it applies to.
+/// A finding of the security audit, and the brokers that it applies to.
 #[derive(Clone, Debug, Serialize)]
 pub struct LocatedFinding {
     /// The security exposure that the audit found.

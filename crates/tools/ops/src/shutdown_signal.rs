@@ -48,7 +48,8 @@ impl StopSignals {
         if has_come { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Completes when any of the signals arrives.
+    /// Completes when the process receives any of the signals that ask it to stop, such as SIGINT
+    /// or SIGTERM.
     pub async fn received(&mut self) {
         poll_fn(|context| self.poll_received(context)).await;
     }
@@ -67,8 +68,8 @@ async fn insisted(clock: &dyn Clock, mut signal: impl FnMut(&mut Context<'_>) ->
     poll_fn(signal).await;
 }
 
-/// Reads the ignored-signal mask from `/proc`. Without it, returns `true` so that SIGHUP keeps its
-/// current disposition.
+/// Whether this process ignores SIGHUP, according to the signal mask in `/proc`. If the mask cannot
+/// be read, returns `true`, so that the handling of SIGHUP is left unchanged.
 fn is_hangup_ignored() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -100,7 +101,8 @@ impl Stop {
         (Stopper(requested), Self(stop))
     }
 
-    /// Installs signal handlers. A second signal after [`GRACE`] exits the process.
+    /// Installs signal handlers, and returns a `Stop` that is triggered by the first stop signal. A
+    /// second signal that arrives more than [`GRACE`] later exits the process.
     pub fn on_signals(env: &Env) -> io::Result<Self> {
         let mut signals = StopSignals::catch()?;
         let (requested, stop) = watch::channel(None);

@@ -10,17 +10,17 @@ use serde::Serialize;
 use crate::command_error::Failure;
 use crate::diagnostics;
 
-/// A slow request and its broker.
+/// A slow Kafka request, and the broker that handled it.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct SlowRequestReport {
     /// The request, as the broker reports it.
     #[serde(flatten)]
     pub request: SlowRequest,
-    /// The broker that handled it.
+    /// The ID of the broker that handled the slow request.
     pub broker: i32,
 }
 
-/// Returns the requests of all brokers, slowest first.
+/// Returns the slow requests that all brokers have recorded, slowest first.
 pub async fn slowest(admin: &Admin) -> Result<Vec<SlowRequestReport>, Failure> {
     admin.client().refresh_topics([], false).await?;
     let mut reports: Vec<SlowRequestReport> = Vec::new();
@@ -52,7 +52,7 @@ impl SlowRequestReport {
         }
     }
 
-    /// Formats the latency breakdown, longest phase first.
+    /// Formats how long the slow request spent in each phase of its handling, longest phase first.
     pub fn breakdown(&self) -> String {
         let LatencyMillis { queue, handled, disk, replicas, others, data, quota, sent } =
             self.request.spent_ms;

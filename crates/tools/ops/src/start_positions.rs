@@ -12,20 +12,22 @@ use crate::time_spec::utc_ms;
 /// A start position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Start {
-    /// The log start offset.
+    /// Start reading at the partition's log start offset.
     Beginning,
-    /// The log end offset.
+    /// Start reading at the end of the partition.
     End,
-    /// An absolute offset.
+    /// Start reading at this absolute offset.
     At(i64),
-    /// An offset relative to the end, as a negative number.
+    /// Start reading at the partition's end offset plus this negative number.
     FromEnd(i64),
-    /// The first record at or after this time, in epoch milliseconds.
+    /// Start reading at the first record whose timestamp is at or after this time, in epoch
+    /// milliseconds.
     Timestamp(i64),
 }
 
 impl Start {
-    /// Parses the position syntax that all subcommands share.
+    /// Parses a start position in a partition, in the syntax that `keld consume -o` and the other
+    /// subcommands share.
     pub fn parse(text: &str) -> Result<Self, Failure> {
         let unreadable = || {
             Failure::usage(format!(
@@ -61,7 +63,8 @@ pub async fn partitions(
     Ok(found.into_iter().map(|(partition, _)| partition).collect())
 }
 
-/// Partitions, and whether each has a leader.
+/// Lists the partitions of `topics`, each with whether it has a leader. If `only` is given, lists
+/// just the partition with that index in each topic.
 pub(crate) async fn described(
     admin: &Admin,
     topics: &[TopicName],
@@ -87,7 +90,8 @@ pub(crate) async fn described(
     }
 }
 
-/// Lists one offset of each partition. Fails if any partition is unavailable.
+/// Looks up one offset, such as the earliest or the latest, in each of the given partitions. Fails
+/// if any partition is unavailable.
 pub async fn offsets(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -116,7 +120,8 @@ pub async fn at_time(
     Ok(ends)
 }
 
-/// Clamps an offset to `low..=high`. A negative number counts from the end.
+/// Converts `number` to an offset within `low..=high`. A negative `number` counts back from `high`.
+/// The result is clamped to the range.
 pub fn within(number: i64, (low, high): (i64, i64)) -> i64 {
     let offset = if number < 0 { high.saturating_add(number) } else { number };
     offset.min(high).max(low)

@@ -88,7 +88,7 @@ pub struct NewSchema {
     pub text: String,
     /// The schema format.
     pub format: Format,
-    /// The schemas that it refers to.
+    /// The references from this schema to other registered schemas.
     pub references: Vec<Reference>,
 }
 
@@ -112,12 +112,13 @@ impl NewSchema {
 pub struct RegisteredSchema(Map<String, Value>);
 
 impl RegisteredSchema {
-    /// The subject. `None` for a schema that was looked up by ID.
+    /// Returns the subject under which the schema is registered, or `None` if the schema was looked
+    /// up by ID.
     pub fn subject(&self) -> Option<&str> {
         self.0.get("subject")?.as_str()
     }
 
-    /// The version within the subject.
+    /// Returns the schema's version number within its subject.
     pub fn version(&self) -> Option<i64> {
         self.0.get("version")?.as_i64()
     }
@@ -148,17 +149,18 @@ pub struct Compatibility {
     pub messages: Vec<String>,
 }
 
-/// The versions that a deletion removed.
+/// The schema versions that were deleted from a Schema Registry subject.
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 pub enum DeletedVersions {
-    /// One version was deleted.
+    /// A single schema version was deleted. The value is its version number.
     Version(i64),
-    /// A whole subject was deleted.
+    /// A whole Schema Registry subject was deleted. The values are the version numbers that it had.
     Subject(Vec<i64>),
 }
 
-/// The config or the mode of a subject or of the registry, as the registry returned it.
+/// The compatibility config or the mode (such as `READONLY`) of one subject or of the whole Schema
+/// Registry, as the registry returned it in JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RegistrySettings(Map<String, Value>);
@@ -198,7 +200,8 @@ pub async fn versions(
     Ok(versions)
 }
 
-/// Returns a version of a subject. A numeric `subject` is a schema ID.
+/// Fetches a registered schema by subject and version. If `subject` is a number, it is taken as a
+/// schema ID instead.
 pub async fn get(
     registry: &SchemaRegistry,
     subject: &str,
@@ -211,7 +214,8 @@ pub async fn get(
     decode(ask(registry, "GET", &path, &[], Value::Null).await?)
 }
 
-/// Registers a schema, or finds the version that equals it.
+/// Registers a schema under its subject. If the subject already has an equal schema, returns that
+/// version instead.
 pub async fn register(
     registry: &SchemaRegistry,
     schema: &NewSchema,
@@ -228,7 +232,8 @@ pub async fn check(
     decode(may_follow(registry, &schema.subject, schema.body()?).await?)
 }
 
-/// Like [`check`], with the request and response bodies of the REST API.
+/// Checks a schema against the compatibility level of `subject`. Unlike [`check`], it takes and
+/// returns the raw JSON bodies of the Schema Registry REST API.
 pub async fn may_follow(
     registry: &SchemaRegistry,
     subject: &str,
@@ -238,7 +243,8 @@ pub async fn may_follow(
     ask(registry, "POST", &path, &[("verbose", "true")], body).await
 }
 
-/// Deletes one version, or the whole subject. A `permanent` delete requires a prior soft delete.
+/// Deletes one schema version, or a whole Schema Registry subject. A `permanent` delete requires a
+/// prior soft delete.
 pub async fn delete(
     registry: &SchemaRegistry,
     subject: &str,
@@ -255,8 +261,8 @@ pub async fn delete(
     }
 }
 
-/// Sets the compatibility level if `level` is given, and otherwise reads it. Without `subject`,
-/// this is the global level.
+/// Sets the Schema Registry compatibility level to `level`, or reads it if `level` is `None`.
+/// Without `subject`, this is the global level.
 pub async fn compatibility_level(
     registry: &SchemaRegistry,
     subject: Option<&str>,
@@ -266,8 +272,8 @@ pub async fn compatibility_level(
     get_or_put(registry, "config", subject, body).await
 }
 
-/// Sets the mode if `mode` is given, and otherwise reads it. Without `subject`, this is the global
-/// mode.
+/// Sets the Schema Registry mode (such as `READONLY`) to `mode`, or reads it if `mode` is `None`.
+/// Without `subject`, this is the global mode.
 pub async fn mode(
     registry: &SchemaRegistry,
     subject: Option<&str>,

@@ -15,7 +15,7 @@ const DIRECTORIES_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
-/// The config source of a topic-level override.
+/// The `config_source` value with which `DescribeConfigs` marks a topic-level override.
 const SOURCE_TOPIC: i8 = 1;
 
 /// The source and destination brokers of a partition reassignment.
@@ -25,8 +25,8 @@ pub struct Movement {
     destinations: BTreeSet<BrokerId>,
 }
 
-/// Computes the movements of ongoing and proposed reassignments. A proposed one replaces an ongoing
-/// one.
+/// Computes the source and destination brokers of each ongoing and each proposed partition
+/// reassignment. If a partition has both, the proposed one is used.
 pub fn movements(
     under_way: &BTreeMap<TopicPartition, Reassignment>,
     proposed: &BTreeMap<TopicPartition, Vec<BrokerId>>,
@@ -53,7 +53,8 @@ pub fn movements(
     movements
 }
 
-/// `partition:broker` pairs by topic, sorted as strings, as in Kafka.
+/// Formats the value of a throttled-replicas config for each topic: a list of `partition:broker`
+/// pairs, sorted as strings, as in Kafka. `of` selects the source or the destination brokers.
 fn pairs(
     movements: &BTreeMap<TopicPartition, Movement>,
     of: impl Fn(&Movement) -> &BTreeSet<BrokerId>,
@@ -72,7 +73,8 @@ fn pairs(
 
 type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;
 
-/// Throttles the movements to `rate` bytes per second on each broker.
+/// Sets replication throttles that limit the given partition reassignments to `rate` bytes per
+/// second on each broker.
 pub async fn limit(
     admin: &Admin,
     movements: &BTreeMap<TopicPartition, Movement>,
@@ -123,13 +125,13 @@ pub async fn throttled_topics(admin: &Admin) -> Result<BTreeSet<TopicName>, Fail
     Ok(throttled)
 }
 
-/// Removes every throttle of these brokers.
+/// Removes all replication throttle configs from the given brokers.
 pub async fn clear_brokers(admin: &Admin, brokers: &BTreeSet<BrokerId>) -> Result<(), Failure> {
     let names = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE];
     apply(admin, &at_brokers(brokers, &names.map(|name| (name, ConfigOperation::Delete)))).await
 }
 
-/// Removes every throttle of these topics.
+/// Removes all replication throttle configs from the given topics.
 pub async fn clear_topics(admin: &Admin, topics: &BTreeSet<TopicName>) -> Result<(), Failure> {
     let changes = topics.iter().map(|topic| {
         let resource = ConfigResource::new(ConfigResourceType::Topic, topic.as_str());

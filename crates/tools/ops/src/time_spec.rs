@@ -9,20 +9,21 @@ use jiff::{Timestamp, Zoned};
 
 use crate::command_error::Failure;
 
-/// The smallest bare number that is read as a time in epoch milliseconds. A smaller one is taken
-/// for a duration with a missing unit.
+/// The smallest number without a unit that is accepted as a time in epoch milliseconds. A smaller
+/// number is assumed to be a duration whose unit the user forgot.
 const MILLISECONDS_MIN: i64 = 100_000_000_000;
 
-/// A point in time.
+/// A point in time that was parsed from a command-line argument.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeSpec {
     /// Milliseconds since the Unix epoch.
     pub ms: i64,
-    /// Whether the input had no zone and was interpreted in the local one.
+    /// Whether the user gave the time without a time zone, so that it was interpreted in the local
+    /// zone.
     pub is_local: bool,
 }
 
-/// The given time in the system's time zone.
+/// Converts `wall_ms`, in epoch milliseconds, to a date and time in the system's time zone.
 pub fn now(wall_ms: i64) -> Zoned {
     Timestamp::from_millisecond(wall_ms).unwrap_or_default().to_zoned(TimeZone::system())
 }
@@ -34,7 +35,8 @@ pub fn shown(ms: i64, now: &Zoned) -> String {
 }
 
 impl TimeSpec {
-    /// Parses `text` relative to `now`.
+    /// Parses a point in time that the user typed. Relative times, such as a duration or a time of
+    /// day, are resolved against `now`.
     pub fn parse(text: &str, now: &Zoned) -> Result<Self, Failure> {
         let text = text.trim();
         let exactly = |ms| Self { ms, is_local: false };

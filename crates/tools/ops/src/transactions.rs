@@ -109,8 +109,8 @@ fn id_error(id: &TransactionalId, error: &ApiError) -> Failure {
     Failure::failed(message).with_hint("`keld transaction list` shows all transactional IDs")
 }
 
-/// Aborts an ID's open transaction by fencing its producer. Checks first that the ID exists,
-/// because fencing would create it.
+/// Aborts the open transaction of the transactional ID `id` by fencing its producer. Checks first
+/// that the ID exists, because fencing an unknown ID would create it.
 pub async fn abort(admin: &Admin, id: &TransactionalId) -> Result<Done, Failure> {
     let described = admin.describe_transactions(std::slice::from_ref(id)).await?.remove(id);
     let found = match described {

@@ -6,7 +6,8 @@ use serde_json::Value;
 use crate::error::{RestError, Result};
 use crate::routes::Operation;
 
-/// Whether the request must only be validated. A flag that cannot be honoured is an error.
+/// Whether a REST request asks for a dry run, which validates a change without applying it. Fails
+/// if the request has a dry-run flag that the operation does not support or that is misplaced.
 pub(crate) fn is_validate_only(operation: &Operation, query: &str, body: &[u8]) -> Result<bool> {
     if operation.is_read_only() {
         return Ok(false);
@@ -28,7 +29,8 @@ pub(crate) fn is_validate_only(operation: &Operation, query: &str, body: &[u8]) 
     }
 }
 
-/// Finds a dry-run flag that was put into an entry of `data` or `configs`, at any depth.
+/// Finds a misplaced dry-run flag in a request body: one inside an entry of the JSON fields `data`
+/// or `configs`, at any depth. Returns the flag's name.
 fn flag_in_entry(parent: &Value) -> Option<&String> {
     let lists = ["data", "configs"].into_iter().filter_map(|list| parent[list].as_array());
     lists.flatten().find_map(|entry| {

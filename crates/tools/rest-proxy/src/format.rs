@@ -17,15 +17,17 @@ use crate::schemas::SchemaCache;
 pub(crate) enum Format {
     /// Arbitrary bytes, sent as a base64 string.
     Binary,
-    /// Plain JSON.
+    /// The record's key or value is JSON text, embedded as JSON in REST requests and responses.
     Json,
-    /// UTF-8 text. Only the v3 API has it.
+    /// The record's key or value is UTF-8 text, sent as a JSON string. Only the v3 REST API has
+    /// this format.
     String,
-    /// JSON over HTTP, and the Schema Registry wire format in the record.
+    /// The key or value is JSON in REST requests and responses, and is stored in the record in the
+    /// Schema Registry wire format.
     Schema(SchemaFormat),
 }
 
-/// A key or value in a response.
+/// A record's key or value, converted for the JSON of a REST response.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Embedded {
@@ -65,7 +67,8 @@ impl Format {
         Self::from_name(name).filter(|format| *format != Self::String)
     }
 
-    /// The formats that a `Content-Type` or `Accept` header names explicitly, in its order.
+    /// Returns the key and value formats, such as binary or Avro, that a `Content-Type` or `Accept`
+    /// header names explicitly, in the header's order.
     pub(crate) fn named_in(header: &str) -> impl Iterator<Item = Self> {
         media_types(header).filter_map(|media_type| {
             let name = media_type.strip_prefix("application/vnd.kafka.")?;
@@ -92,8 +95,9 @@ impl Format {
         })
     }
 
-    /// Like [`Self::embed`], but returns a key without a schema ID as a string. Most topics whose
-    /// values have schemas have plain keys.
+    /// Converts a record's key for a REST response. Unlike [`Self::embed`], it returns a key
+    /// without a schema ID as a string, because most topics whose values have schemas have plain
+    /// keys.
     pub(crate) async fn embed_key(self, key: &[u8], schemas: &SchemaCache) -> Result<Embedded> {
         match (self, std::str::from_utf8(key)) {
             (Self::Schema(_), Ok(text)) if Schemas::id_of(key).is_none() => {
@@ -103,7 +107,7 @@ impl Format {
         }
     }
 
-    /// Converts a stored key or value for a response.
+    /// Converts a record's stored key or value to this format, for the JSON of a REST response.
     pub(crate) async fn embed(self, data: &[u8], schemas: &SchemaCache) -> Result<Embedded> {
         let unreadable = |expected: &str| {
             let message = format!("the data is not {expected}: consume it in the binary format");

@@ -12,7 +12,8 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-/// A struct that must be a JSON object. A derived `Deserialize` also accepts an array.
+/// A wrapper that deserializes the struct `T` only from a JSON object. A derived `Deserialize`
+/// alone would also accept an array.
 #[derive(Debug)]
 pub(crate) struct Object<T>(pub(crate) T);
 
@@ -36,7 +37,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
     }
 }
 
-/// The text of a string, number or boolean.
+/// A JSON string, number or boolean from a request body, deserialized as its text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Scalar(pub(crate) String);
 
@@ -85,16 +86,19 @@ impl<'de> Deserialize<'de> for Timestamp {
     }
 }
 
-/// Deserializes a field that is present, so that `null` differs from a missing field.
+/// Deserializes an optional JSON field so that an explicit `null` can be told apart from a missing
+/// field.
 pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
 }
 
-/// Removes whitespace and optional string escapes, and keeps numbers digit for digit.
+/// Normalizes JSON text by removing whitespace and unnecessary string escapes. Numbers are kept
+/// digit for digit.
 ///
-/// A key must have the same bytes, and so the same partition, however the client formats its JSON.
+/// A record key must have the same bytes, and so the same partition, however the client formats its
+/// JSON.
 pub(crate) fn compact(value: &RawValue) -> String {
     let mut rest = value.get();
     let mut compacted = String::with_capacity(rest.len());

@@ -35,7 +35,8 @@ pub(crate) async fn offset_range(admin: &Admin, id: &TopicPartition) -> Result<(
     ))
 }
 
-/// The offset that `spec` selects. It is negative if no record is as new as a given timestamp.
+/// Looks up the offset that `spec` selects in the partition `id`. For a timestamp, the result is
+/// negative if all records are older than it.
 pub(crate) async fn offset(admin: &Admin, id: &TopicPartition, spec: OffsetSpec) -> Result<i64> {
     let specs = BTreeMap::from([(id.clone(), spec)]);
     let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await?.remove(id);

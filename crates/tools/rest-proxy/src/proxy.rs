@@ -14,7 +14,7 @@ use crate::routes::Route;
 use crate::schemas::SchemaCaches;
 use crate::v2::consumers::Consumers;
 
-/// The consumer instances and schema caches of one node.
+/// The state of one node's REST proxy: its consumer instances and schema caches.
 #[derive(Debug, Default)]
 pub struct RestProxy {
     consumers: Consumers,
@@ -26,16 +26,18 @@ pub struct RestProxy {
 pub struct Caller {
     /// A Kafka client that connects with the caller's credentials.
     pub client: Client,
-    /// The user name, or `None` for the anonymous user. Consumer instances belong to their creator.
+    /// The name of the user who sent the REST request, or `None` for the anonymous user. A consumer
+    /// instance belongs to the user who created it.
     pub user: Option<String>,
-    /// Identifies the credentials. Requests of one session share a schema cache.
+    /// An identifier of the credentials with which the REST request was sent. Requests with the
+    /// same identifier share a schema cache.
     pub session: String,
     /// The ID of the cluster that `client` connects to.
     pub cluster_id: String,
 }
 
 impl RestProxy {
-    /// Handles a request. Dropping the future cancels it.
+    /// Handles one HTTP request to the REST proxy. Dropping the future cancels the request.
     pub async fn handle(
         &self,
         route: Route,
@@ -73,7 +75,8 @@ impl RestProxy {
     }
 }
 
-/// The scheme and host that the client used. HTTP/2 has the host in the URI instead of a header.
+/// Returns the URL scheme and host with which the HTTP client addressed this server. HTTP/2 has the
+/// host in the URI instead of a header.
 fn base_url(head: &Parts) -> String {
     let scheme = head.extensions.get::<Scheme>().map_or("http", Scheme::as_str);
     let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());

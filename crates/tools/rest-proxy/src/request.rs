@@ -17,7 +17,8 @@ use crate::schemas::SchemaCache;
 /// 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// A request, with a Kafka client that connects as its user.
+/// An HTTP request to the REST proxy, with a Kafka client that authenticates as the requesting
+/// user.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) client: Client,
@@ -31,7 +32,8 @@ pub(crate) struct Request {
     pub(crate) query: Vec<(String, String)>,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
-    /// The request is a dry run. Set only on routes that support one.
+    /// Whether the request is a dry run, which only validates a change. It can be true only on
+    /// routes that support dry runs.
     pub(crate) validate_only: bool,
     pub(crate) schemas: Arc<SchemaCache>,
 }
@@ -68,7 +70,7 @@ impl Request {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// A query parameter that is not empty.
+    /// Returns the value of the URL query parameter `name`, or `None` if it is missing or empty.
     pub(crate) fn query(&self, name: &str) -> Option<&str> {
         let pair = self.query.iter().find(|(known, _)| known == name);
         pair.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
@@ -85,8 +87,8 @@ impl Request {
         self.parse_body(RestError::bad_request)
     }
 
-    /// Like [`Self::json`], but an object with invalid fields gets 422 and `error_code`, as in the
-    /// v2 API.
+    /// Parses the JSON body of a v2 API request. Unlike with [`Self::json`], an object with invalid
+    /// fields fails with HTTP 422 and the given `error_code`.
     pub(crate) fn json_v2<'a, T: Deserialize<'a>>(&'a self, error_code: u32) -> Result<T> {
         self.parse_body(|message| RestError::unprocessable(error_code, message))
     }

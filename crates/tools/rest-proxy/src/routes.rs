@@ -16,7 +16,7 @@ type Handler = for<'a> fn(&'a Request, &'a Consumers) -> BoxFuture<'a, Result<Re
 /// Names and descriptions of query parameters.
 type Query = &'static [(&'static str, &'static str)];
 
-/// One method on one path pattern.
+/// An operation of the REST API: one HTTP method on one URL path pattern.
 #[derive(Debug)]
 pub(crate) struct Operation {
     pub(crate) method: &'static str,
@@ -28,7 +28,8 @@ pub(crate) struct Operation {
     pub(crate) handler: Handler,
 }
 
-/// The operation that a request addresses, and its path parameters.
+/// The REST API operation that an HTTP request addresses, and the parameters taken from its URL
+/// path.
 #[derive(Debug)]
 pub struct Route {
     pub(crate) operation: &'static Operation,
@@ -80,8 +81,8 @@ macro_rules! operations {
     };
 }
 
-/// All operations. The first match wins, so a path with the wildcard `-` precedes the path that has
-/// a parameter in its place.
+/// All operations of the REST API. A request is routed to the first match. So a path with the
+/// literal wildcard segment `-` must come before the path that has a parameter in that place.
 pub(crate) static OPERATIONS: &[Operation] = operations! {
     GET "/brokers"
         Brokers => metadata::brokers(request), NONE, "List broker IDs";

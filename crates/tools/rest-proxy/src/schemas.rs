@@ -18,25 +18,30 @@ use tokio::sync::Mutex as AsyncMutex;
 use crate::error::{RestError, Result};
 use crate::json::compact;
 
-/// Maximum number of sessions with a schema cache.
+/// The maximum number of REST proxy sessions, each a distinct set of credentials, for which a
+/// schema cache is kept.
 const SESSIONS_MAX: usize = 100;
 
-/// Maximum number of cached registrations per session.
+/// The maximum number of schema registrations whose IDs are cached for one REST proxy session.
 const REGISTRATIONS_MAX: usize = 1_000;
 
-/// Length of the wire format's header: a zero byte and the schema ID.
+/// The length in bytes of the header of the Schema Registry wire format: a zero byte and the schema
+/// ID.
 const HEADER_BYTES: usize = 5;
 
-/// Schema caches by session. Each has its own client, so a new password gets new connections.
+/// The schema cache of each REST proxy session, that is, of each set of credentials. Each cache has
+/// its own Kafka client, so a changed password gets new connections.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaCaches(Mutex<BTreeMap<String, Arc<SchemaCache>>>);
 
-/// One session's view of the `_schemas` topic.
+/// The schemas from the `_schemas` topic, cached for the REST requests that use one set of
+/// credentials.
 #[derive(Debug)]
 pub(crate) struct SchemaCache {
     client: Client,
     schemas: AsyncMutex<Schemas>,
-    /// An in-process registry, started on first use, so that no node needs to serve its API.
+    /// An in-process Schema Registry, started on first use. With it, the REST proxy works even if
+    /// no node serves the Schema Registry's HTTP API.
     registry: OnceLock<Arc<Registry>>,
     /// Schema IDs by subject, format and schema text.
     registered: Mutex<BTreeMap<(String, Format, String), i32>>,
@@ -103,7 +108,7 @@ impl SchemaCaches {
 }
 
 impl SchemaCache {
-    /// The schema with this ID.
+    /// Returns a serializer for the registered schema with the ID `id`.
     pub(crate) async fn by_id(&self, id: i32) -> Result<Serializer> {
         let schema = self.schemas.lock().await.schema(id.into()).await.map_err(lookup_error)?;
         Ok(Serializer { id, schema })
@@ -116,7 +121,8 @@ impl SchemaCache {
         self.by_id(id).await
     }
 
-    /// The subject's latest version as of now, or `None` if the user can see no version of it.
+    /// Returns a serializer for the schema that is currently the latest version of `subject`, or
+    /// `None` if the user can see no version of it.
     pub(crate) async fn latest(&self, subject: &str) -> Result<Option<Serializer>> {
         let id = {
             let mut schemas = self.schemas.lock().await;
@@ -154,7 +160,8 @@ impl SchemaCache {
         self.by_id(id).await
     }
 
-    /// The version under which `subject` has the schema `id`, if it has it.
+    /// Returns the version number under which the schema `id` is registered in `subject`, or `None`
+    /// if it is not registered there.
     pub(crate) async fn version(&self, subject: &str, id: i32) -> Option<i32> {
         let path = ["schemas", "ids", &id.to_string(), "versions"];
         // The version is only reported to the client, so a failure must not stop the record.
@@ -189,7 +196,7 @@ impl SchemaCache {
         parsed.ok_or_else(|| invalid_schema("unexpected response from the Schema Registry"))
     }
 
-    /// Converts a key or value in the wire format to JSON text.
+    /// Converts a record's key or value from the Schema Registry wire format to JSON text.
     pub(crate) async fn deserialize(&self, data: &[u8]) -> Result<Vec<u8>> {
         let id = Schemas::id_of(data).ok_or_else(|| {
             let message = "the data has no schema ID: consume it in the binary format";
@@ -218,7 +225,8 @@ fn mismatch(id: i32, reason: &dyn std::fmt::Display) -> RestError {
 }
 
 impl Serializer {
-    /// Fails unless the schema has the format that the request names.
+    /// Fails unless this serializer's schema has the `expected` format, such as Avro, which the
+    /// REST request named.
     pub(crate) fn require_format(self, expected: Format) -> Result<Self> {
         let (id, format) = (self.id, self.schema.format());
         if format != expected {

@@ -25,7 +25,8 @@ use crate::request::Request;
 /// the buffer is full.
 const BUFFERED_EVENTS_MAX: usize = 64;
 
-/// Keep-alive interval. Proxies close connections that look idle.
+/// The interval between keep-alive messages on a stream of server-sent events. HTTP proxies close
+/// connections that look idle.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The next offset of each partition.

@@ -19,7 +19,8 @@ const READER_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// Writes a consumer's records and keeps its positions in step with the output.
+/// Writes a consumer's records to standard output, and keeps the consumer's positions in line with
+/// what has really been written.
 #[derive(Debug)]
 pub struct ConsumerOutput<'a> {
     env: &'a Env,
@@ -29,11 +30,12 @@ pub struct ConsumerOutput<'a> {
     pub consumer: &'a mut Consumer,
     /// The number of records written to standard output so far.
     pub count: u64,
-    /// The write in progress.
+    /// The partition offsets of the write to standard output that is in progress, if there is one.
     pending: Option<PendingWrite>,
 }
 
-/// Partition offsets during a write.
+/// Tracks how far each partition's records have been written to standard output while a write is in
+/// progress.
 #[derive(Debug)]
 struct PendingWrite {
     /// For each partition, the offset that follows the records already written to standard output.
@@ -75,9 +77,9 @@ impl<'a> ConsumerOutput<'a> {
         limit.is_some_and(|limit| self.count >= limit)
     }
 
-    /// Writes polled records until the total reaches `limit`. `print` returns `None` to filter a
-    /// record out. The consumer is rewound to the first record that was over the limit or could not
-    /// be written.
+    /// Writes polled records to standard output until `limit` records have been written in total.
+    /// `print` formats each record, or returns `None` to skip it. The consumer is rewound to the
+    /// first record that was over the limit or could not be written.
     pub async fn write(
         &mut self,
         records: &[ConsumerRecord],
@@ -119,8 +121,9 @@ impl<'a> ConsumerOutput<'a> {
         Ok(())
     }
 
-    /// Seeks the consumer to the end of the written output. Call this before closing the consumer,
-    /// because a write may have been interrupted.
+    /// Seeks the consumer back to the first record of each partition that has not been written to
+    /// standard output. Call this before closing the consumer, because a write may have been
+    /// interrupted.
     pub async fn settle(&mut self) -> Outcome {
         let Some(pending) = self.pending.take() else { return Ok(()) };
         let clock = &*self.env.clock;

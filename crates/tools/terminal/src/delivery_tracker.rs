@@ -25,8 +25,8 @@ const IN_FLIGHT_MAX: usize = 20_000;
 /// Maximum number of errors printed individually. Further errors are only counted.
 const ERRORS_PRINTED_MAX: u64 = 10;
 
-/// Time allowed for flushing after a stop signal: half the usual grace period of container
-/// runtimes.
+/// The time allowed for flushing the producer after a stop signal. It is half the usual grace
+/// period of container runtimes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A producer that reports failed records.
@@ -37,10 +37,10 @@ pub struct DeliveryTracker {
     clock: Arc<dyn Clock>,
 }
 
-/// The underlying producer.
+/// The producer that sends a command's records: either a plain or a transactional one.
 #[derive(Debug)]
 enum Sender {
-    /// Each record succeeds or fails independently.
+    /// A non-transactional producer, with which each record succeeds or fails independently.
     Plain(Producer),
     /// A transactional producer, which writes either all records or none.
     Transaction(Box<TransactionalProducer>),
@@ -82,7 +82,8 @@ impl DeliveryTracker {
         })
     }
 
-    /// Queues a record. An error means that no further record can be written.
+    /// Queues a record for the producer to send. An error means that no further record can be
+    /// produced.
     pub async fn send(&mut self, terminal: &mut Terminal, record: ProducerRecord) -> Outcome {
         tokio::select! {
             biased;
@@ -172,7 +173,8 @@ impl Records {
     }
 }
 
-/// Commits the transaction if `is_whole`. Aborts it otherwise, or if the commit fails.
+/// Ends the producer's transaction. Commits it if `is_whole`, meaning that the input was read
+/// completely. Aborts it if the input was incomplete or the commit fails.
 async fn end(producer: &mut TransactionalProducer, is_whole: bool) -> Outcome {
     let committed = if is_whole {
         producer.commit().await.map_err(Failure::from)

@@ -12,19 +12,21 @@ use tokio::sync::mpsc;
 use keld_ops::command_error::Failure;
 use keld_ops::shutdown_signal::Stop;
 
-/// Maximum number of records read ahead. Applies backpressure when the broker is slower than the
-/// input.
+/// The maximum number of input records that are read ahead of the producer. This applies
+/// backpressure when the broker is slower than the input.
 const PIECES_AHEAD_MAX: usize = 1024;
 
-/// Maximum record size. It exceeds any broker's default limit and bounds memory use.
+/// The maximum size in bytes of one input record. It exceeds any broker's default limit and bounds
+/// memory use.
 const PIECE_BYTES_MAX: usize = 64 << 20;
 
-/// A stream of input records, split at a delimiter that is not included.
+/// Reads a command's input and splits it into records at a delimiter. The delimiter is not part of
+/// a record.
 #[derive(Debug)]
 pub struct InputRecords {
     receiver: mpsc::Receiver<std::io::Result<Vec<u8>>>,
-    /// The handle that signals a request to stop reading. `None` once a stop was requested, after
-    /// which only records already read are returned.
+    /// The handle through which a stop signal ends the reading of input. It is `None` after that
+    /// has happened, and from then on only records that were already read are returned.
     stop: Option<Stop>,
     is_cut: bool,
 }
@@ -118,7 +120,8 @@ struct Utf16 {
 }
 
 impl Utf16 {
-    /// A refill of the UTF-8 buffer stops at this many bytes, or at the end of a line.
+    /// The number of UTF-8 bytes after which one round of transcoding UTF-16 input stops. A round
+    /// also stops at the end of a line.
     const TURNED: usize = 8 * 1024;
 
     /// Reads a UTF-16 code unit, or `None` at the end.

@@ -11,10 +11,10 @@ use keld_ops::shutdown_signal::Stop;
 
 use crate::stdio::Terminal;
 
-/// Interval between redraws on a terminal.
+/// The interval between redraws of the progress line when standard error is a terminal.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Interval between lines when standard error is not a terminal.
+/// The interval between printed progress lines when standard error is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A rate-limited progress reporter.
@@ -32,12 +32,13 @@ impl Progress {
         Self { clock: Arc::clone(clock), began, told: began }
     }
 
-    /// The time since the start.
+    /// Returns the time since this progress reporter was created.
     pub fn elapsed(&self) -> Duration {
         self.clock.monotonic() - self.began
     }
 
-    /// Reports progress if the interval has elapsed.
+    /// Shows the progress message that `text` builds from the elapsed time, unless the previous
+    /// message was shown too recently.
     pub fn tell(&mut self, terminal: &mut Terminal, text: impl FnOnce(Duration) -> String) {
         let now = self.clock.monotonic();
         let interval = if terminal.is_watched { DRAW_INTERVAL } else { LINE_INTERVAL };
@@ -63,7 +64,8 @@ pub struct TerminalMonitor<'a> {
 }
 
 impl<'a> TerminalMonitor<'a> {
-    /// Creates a monitor. The next write to `terminal` after its last use erases the status line.
+    /// Creates a monitor that shows a command's progress in a status line on `terminal`. Once the
+    /// monitor is no longer used, the next write to `terminal` erases that line.
     pub fn new(terminal: &'a mut Terminal, env: &'a Env) -> Self {
         Self { terminal, env, progress: Progress::new(&env.clock) }
     }

@@ -12,16 +12,17 @@ use keld_ops::command_error::Outcome;
 /// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// A share consumer connected to standard output.
+/// Writes the records of a share consumer to standard output, and acknowledges them.
 #[derive(Debug)]
 pub struct ShareOutput<'a> {
-    /// The environment for blocking writes.
+    /// The runtime environment that provides the threads for blocking writes to standard output.
     pub env: &'a Env,
     /// The terminal to whose standard output the records are written.
     pub terminal: &'a mut Terminal,
     /// The share consumer from which the records are polled.
     pub consumer: ShareConsumer,
-    /// The acknowledgement type for written records.
+    /// How a record is acknowledged once it has been written to standard output: accept, release or
+    /// reject.
     pub kind: AcknowledgeType,
     /// Maximum number of records to write.
     pub limit: Option<u64>,
@@ -30,7 +31,8 @@ pub struct ShareOutput<'a> {
 }
 
 impl ShareOutput<'_> {
-    /// Whether the limit is reached or standard output is closed.
+    /// Whether consuming should end, because the record limit is reached or standard output is
+    /// closed.
     pub fn is_over(&self) -> bool {
         self.terminal.is_closed || self.limit.is_some_and(|limit| self.count >= limit)
     }
@@ -43,7 +45,8 @@ impl ShareOutput<'_> {
         Ok(self.consumer.poll(timeout).await?)
     }
 
-    /// Writes records up to the limit and releases the rest.
+    /// Writes records to standard output until the record limit is reached. The remaining records
+    /// are released back to the share group.
     pub async fn write(
         &mut self,
         records: &[ShareRecord],

@@ -14,7 +14,7 @@ use crate::escape;
 pub struct Buffer(Arc<Mutex<Vec<u8>>>);
 
 impl Buffer {
-    /// The output so far, as text.
+    /// Returns everything that has been written to this buffer so far, as text.
     pub fn text(&self) -> String {
         let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         String::from_utf8_lossy(&bytes).into_owned()
@@ -55,7 +55,8 @@ impl Output {
 /// A command's standard input, output and error.
 pub struct Terminal {
     out: Arc<Mutex<Output>>,
-    /// Completes when the background write has finished.
+    /// Completes when the write to standard output that is running on a blocking thread has
+    /// finished.
     writing: Option<oneshot::Receiver<()>>,
     err: Box<dyn Write + Send + Sync>,
     input: Option<Box<dyn BufRead + Send + Sync>>,
@@ -72,7 +73,8 @@ pub struct Terminal {
     escapes: bool,
     /// Whether standard output is a terminal.
     is_displayed: bool,
-    /// Whether a status line is displayed. The next write erases it.
+    /// Whether a temporary status line, such as a progress report, is displayed on the terminal.
+    /// The next write erases it.
     has_status: bool,
 }
 
@@ -86,7 +88,7 @@ impl std::fmt::Debug for Terminal {
 }
 
 impl Terminal {
-    /// The process's own streams.
+    /// Creates a terminal from this process's standard input, output and error.
     pub fn process() -> Self {
         let input = io::BufReader::with_capacity(64 * 1024, io::stdin());
         Self {
@@ -127,7 +129,8 @@ impl Terminal {
         }
     }
 
-    /// Replaces the status line. Does nothing unless standard error is a terminal.
+    /// Shows `text` as the temporary status line on standard error, replacing the previous one.
+    /// Does nothing unless standard error is a terminal.
     pub fn status(&mut self, text: &str) {
         if !self.is_watched {
             return;
@@ -165,8 +168,8 @@ impl Terminal {
         self.is_closed = out.failure.is_some();
     }
 
-    /// Writes text unchanged if standard output is not a terminal, for output that must equal
-    /// another program's.
+    /// Turns off the escaping of control characters if standard output is not a terminal. Use it
+    /// for output that must be identical to another program's.
     pub fn keep_redirected_output_exact(&mut self) {
         self.escapes = self.is_displayed;
     }
@@ -191,7 +194,7 @@ impl Terminal {
         self.line(format!("{value:#}"));
     }
 
-    /// Outputs a report of `keld-ops` as JSON.
+    /// Writes the result of a `keld-ops` operation to standard output as JSON.
     pub fn report(&mut self, report: &impl serde::Serialize) {
         match serde_json::to_value(report) {
             Ok(value) => self.json(value),
@@ -233,12 +236,12 @@ impl Terminal {
         self.delivered().await;
     }
 
-    /// Whether a background write may still be in progress.
+    /// Whether a write to standard output may still be running on a blocking thread.
     pub fn is_delivering(&self) -> bool {
         self.writing.is_some()
     }
 
-    /// Waits for the background write to finish.
+    /// Waits for the write to standard output that is running on a blocking thread to finish.
     pub async fn delivered(&mut self) {
         if let Some(writing) = &mut self.writing {
             // An error means that the thread panicked, which also ends the write.
@@ -253,7 +256,8 @@ impl Terminal {
         self.is_closed = true;
     }
 
-    /// Takes the error that closed standard output.
+    /// Removes and returns the I/O error that made a write to standard output fail, if there was
+    /// one.
     pub fn take_failure(&mut self) -> Option<io::Error> {
         if self.writing.is_some() {
             let reason = "its reader is stalled";

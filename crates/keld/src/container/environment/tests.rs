@@ -187,7 +187,8 @@ const SECURED: &str = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller \
     KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT \
     KAFKA_SSL_KEYSTORE_LOCATION=/node.pem KAFKA_SASL_ENABLED_MECHANISMS=PLAIN";
 
-/// Reads variables given as `NAME=VALUE` words; `file` is the text of the properties file.
+/// Builds a node's configuration from environment variables given as `NAME=VALUE` words. `file` is
+/// the text of the properties file.
 fn start(words: &str, file: &str, read_file: ReadFile) -> Result<NodeSpec, String> {
     let pairs = words.split_whitespace().filter_map(|word| word.split_once('='));
     let variables = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -199,7 +200,7 @@ fn secured(more: &str) -> Result<NodeSpec, String> {
     start(&format!("{SECURED} {more}"), "", no_file)
 }
 
-/// The name of the first variable in `words`.
+/// Returns the name of the first environment variable in `words`, a string of `NAME=VALUE` words.
 fn first_name(words: &str) -> &str {
     words.split('=').next().expect("a name")
 }

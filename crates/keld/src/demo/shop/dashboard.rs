@@ -10,10 +10,10 @@ use crate::demo::terminal_redraw::{WIDTH, bar, column};
 /// Number of minutes in the revenue chart.
 const MINUTES: i64 = 7;
 
-/// Width of the longest bar.
+/// The width in columns of the longest bar in the web shop demo's dashboard.
 const BAR_WIDTH: usize = 50;
 
-/// Number of top searches shown.
+/// The number of most frequent search queries that the web shop demo's dashboard shows.
 const SEARCHES: usize = 5;
 
 /// A topic's event counts and rate.
@@ -28,7 +28,7 @@ pub(super) struct TopicCounts {
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) address: &'a str,
-    /// The simulated time.
+    /// The current time in the web shop simulation, in milliseconds.
     pub(super) now_ms: i64,
     pub(super) statistics: &'a Statistics,
     pub(super) written: [TopicCounts; 3],

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::TOPICS;
 
-/// A cart is abandoned after this long without activity.
+/// A shopping cart counts as abandoned after this many milliseconds without activity.
 const ABANDONED_AFTER_MS: i64 = 3 * MINUTE_MS;
 
 /// When more than `CARTS_MAX` shopping carts are tracked, those that have been idle for this many
@@ -38,7 +38,7 @@ pub(super) struct Statistics {
 }
 
 impl Statistics {
-    /// Events consumed per topic.
+    /// Returns the number of events consumed from each of the web shop's three topics.
     pub(super) fn read(&self) -> [u64; 3] {
         self.read
     }
@@ -113,7 +113,7 @@ impl Statistics {
     }
 }
 
-/// Number of tracked carts above which old ones are dropped.
+/// When more than this many shopping carts are tracked, those that have long been idle are dropped.
 const CARTS_MAX: usize = 200_000;
 
 #[cfg(test)]

@@ -21,7 +21,8 @@ const PRODUCTS: [(&str, &str, u64); 12] = [
     ("linen towel", "towel", 1_690),
 ];
 
-/// Exclusive upper bound on new visitors per tick.
+/// The exclusive upper bound on the number of visitors who enter the simulated web shop in one
+/// simulation step.
 const NEW_VISITORS: u64 = 12;
 
 /// Maximum number of concurrent visitors. The simulation normally stays below it.
@@ -36,7 +37,7 @@ pub(super) enum Event {
 }
 
 impl Event {
-    /// The index of the event's topic.
+    /// Returns the index in `TOPICS` of the topic that this web shop event is produced to.
     pub(super) fn topic(&self) -> usize {
         match self {
             Self::Order { .. } => 0,
@@ -69,7 +70,7 @@ impl Event {
     }
 }
 
-/// The simulation's state.
+/// The state of the simulated web shop and its visitors.
 #[derive(Debug)]
 pub(super) struct Site {
     state: u64,
@@ -86,7 +87,7 @@ impl Site {
         Self { state: seed | 1, now_ms, next_cart: 1, next_order: 1, carts: BTreeMap::new() }
     }
 
-    /// The simulated time.
+    /// Returns the current time in the web shop simulation, in milliseconds.
     pub(super) fn now_ms(&self) -> i64 {
         self.now_ms
     }
@@ -107,7 +108,8 @@ impl Site {
         PRODUCTS[at as usize]
     }
 
-    /// Advances the simulation by `ms` and returns the events.
+    /// Advances the web shop simulation by `ms` milliseconds, and returns the events that happened
+    /// in that time.
     pub(super) fn tick(&mut self, ms: i64) -> Vec<Event> {
         self.now_ms += ms;
         let mut events = Vec::new();

@@ -26,7 +26,7 @@ commands:
   random-uuid            Print a random UUID.
 ";
 
-/// A parsed subcommand.
+/// A parsed subcommand of `keld storage`, with its arguments.
 #[derive(Debug)]
 pub(super) enum Invocation {
     Help,
@@ -37,7 +37,7 @@ pub(super) enum Invocation {
     RandomUuid,
 }
 
-/// The flags of `format`.
+/// The command-line flags of `keld storage format`.
 #[derive(Debug)]
 pub(super) struct FormatArguments {
     pub(super) config: PathBuf,

@@ -9,8 +9,9 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 
 impl Connect {
-    /// Succeeds if the cluster is not marked as production, or if its profile name is confirmed
-    /// with `--yes` or at the prompt.
+    /// Requires confirmation before the action `what` runs on a cluster that a connection profile
+    /// marks as production. The user confirms by giving the profile's name with `--yes` or at a
+    /// prompt. Other clusters need no confirmation.
     pub(super) fn confirm(&self, terminal: &mut Terminal, what: &str) -> Outcome {
         let settings = self.settings()?;
         let servers = self.servers(&settings)?;

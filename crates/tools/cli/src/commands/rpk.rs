@@ -35,7 +35,8 @@ const EQUIVALENTS: [(&str, &str, &str); 27] = [
     ("profile", "use", "export KELD_PROFILE=NAME"),
 ];
 
-/// The equivalent of the `rpk` command in `words`, which start with the program name.
+/// Returns the `keld` equivalent of the Redpanda `rpk` command line in `words`. The first word is
+/// the program name.
 pub(super) fn equivalent(words: &[String]) -> Option<&'static str> {
     let [_, verb, action, ..] = words else { return None };
     let found = EQUIVALENTS.iter().find(|(first, second, _)| first == verb && second == action);

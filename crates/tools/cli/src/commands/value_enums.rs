@@ -4,7 +4,8 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use keld_ops::json_record::Binary;
 use keld_ops::schemas::ValueFormat;
 
-/// A parser for a list of names with their help texts and values.
+/// Builds a parser for a command-line value that must be one of a fixed list of names. Each name
+/// comes with its help text and the value that it stands for.
 fn one_of<T: Copy + Send + Sync + 'static>(
     choices: &'static [(&'static str, &'static str, T)],
 ) -> impl TypedValueParser<Value = T> {

@@ -42,7 +42,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     post("roles/delete", "role delete", ROLE, |call| Box::pin(delete_role(call))),
 ];
 
-/// Reads the ACL parameters. Each of `operations` may be a comma-separated list.
+/// Builds an ACL request from the parameters of a console API request. Each of `operations` may be
+/// a comma-separated list of ACL operations.
 fn acl_request(params: &Params, operations: &[String]) -> Result<AclRequest, Failure> {
     let operations = operations.iter().flat_map(|list| list.split(','));
     Ok(AclRequest {

@@ -50,7 +50,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("force", "Do not ask for confirmation."),
 ];
 
-/// A resource pattern from the options.
+/// An ACL resource pattern, as the command-line options of `kafka-acls` describe it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Resource {
     resource_type: ResourceType,
@@ -312,7 +312,7 @@ fn operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
     operations.collect()
 }
 
-/// A principal as `Type:name`.
+/// Parses an ACL principal, which must have the form `Type:name`.
 pub(super) fn principal(text: &str) -> Result<String, Failure> {
     let text = text.trim();
     match text.split_once(':') {
@@ -323,7 +323,7 @@ pub(super) fn principal(text: &str) -> Result<String, Failure> {
     }
 }
 
-/// Builds one entry for each combination of principal, operation and host.
+/// Builds one ACL entry for each combination of principal, operation and host.
 fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<Entry>, Failure> {
     let mut entries = BTreeSet::new();
     for (permission, principals, hosts) in [
@@ -348,7 +348,7 @@ fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<En
     Ok(entries)
 }
 
-/// Formats one entry per line, indented as in Kafka.
+/// Formats ACL entries one per line, indented as in the output of `kafka-acls`.
 fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     joined(entries.into_iter().map(|entry| format!("\t{entry}")), "\n")
 }
@@ -454,7 +454,8 @@ async fn list(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outc
     Ok(())
 }
 
-/// Prints entries by resource, those of one principal or all.
+/// Prints ACL entries grouped by resource. If `principal` is given, prints only that principal's
+/// entries.
 fn print_acls(terminal: &mut Terminal, known: &ByResource, principal: Option<&str>) {
     for (resource, entries) in known {
         let requested =

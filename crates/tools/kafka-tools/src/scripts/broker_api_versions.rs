@@ -57,7 +57,8 @@ pub async fn of_all_brokers(
     Ok(found)
 }
 
-/// The highest version that both the broker and this program have.
+/// Returns the highest version of the Kafka API `api` that both the broker and this program
+/// support.
 pub fn usable(api: &ApiVersion) -> Option<i16> {
     let ours = ApiKey::from_code(api.api_key)?;
     let newest = ours.versions().max - i16::from(ours.latest_version_unstable());

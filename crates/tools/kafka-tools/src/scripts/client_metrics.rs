@@ -28,7 +28,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
 
 const ACTIONS: [&str; 4] = ["alter", "delete", "describe", "list"];
 
-/// The options of `--alter` and the configs that they set.
+/// The command-line options of `kafka-client-metrics --alter`, each with the subscription config
+/// that it sets.
 const SETTINGS: [(&str, &str); 3] =
     [("interval", "interval.ms"), ("metrics", "metrics"), ("match", "match")];
 

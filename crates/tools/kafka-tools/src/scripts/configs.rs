@@ -57,7 +57,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("client-metrics", "name", "Short for --entity-type client-metrics --entity-name."),
 ];
 
-/// Options that Kafka accepts only once.
+/// The command-line options that Apache Kafka's `kafka-configs` accepts only once.
 pub(super) const SINGLE_VALUED: &[&str] = &[
     "add-config",
     "add-config-file",
@@ -90,13 +90,14 @@ const DEFAULT_FLAGS: [(&str, &str); 4] = [
 const TYPES: [&str; 8] =
     ["broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"];
 
-/// The target of the command: a config resource or a quota entity.
+/// The object that `kafka-configs` describes or alters: a config resource or a quota entity.
 enum ConfigTarget {
     Resource(Entity),
     Clients(QuotaTarget),
 }
 
-/// An entity type and optional name. The empty name selects the defaults.
+/// A `kafka-configs` entity: its type, such as `topics`, and an optional name. An empty name
+/// selects the type's default entity.
 struct Entity {
     kind: String,
     name: Option<String>,
@@ -336,7 +337,8 @@ async fn exists(admin: &Admin, entity: &Entity, name: &str) -> Result<bool, Fail
     Ok(every_name(admin, entity).await?.iter().any(|known| known == name))
 }
 
-/// Lists all entities of a type.
+/// Lists the names of all `kafka-configs` entities, such as topics or brokers, that have the same
+/// type as `entity`.
 async fn every_name(admin: &Admin, entity: &Entity) -> Result<Vec<String>, Failure> {
     Ok(match entity.resource_type() {
         ConfigResourceType::Topic => {
@@ -410,7 +412,8 @@ async fn alter(
     Ok(())
 }
 
-/// Settings to set, from the command line or a file.
+/// Returns the configs that `kafka-configs` is asked to add, read from the command line or from a
+/// file.
 fn added(options: &Options) -> Result<BTreeMap<String, String>, Failure> {
     let mut added = properties(options.get("add-config-file"))?.as_map().clone();
     if let Some(text) = options.get("add-config") {

@@ -8,8 +8,9 @@ use crate::options::Options;
 use keld_ops::arguments::{admin, client_config};
 use keld_ops::command_error::Failure;
 
-/// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. The latter
-/// connects to the active controller, which handles the requests that brokers would forward.
+/// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. With
+/// `--bootstrap-controller`, the client connects to the active controller, which handles the
+/// requests that brokers would otherwise forward to it.
 pub(crate) async fn admin_by_options(
     env: &Env,
     options: &Options,

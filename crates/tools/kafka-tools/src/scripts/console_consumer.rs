@@ -135,7 +135,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     }
 }
 
-/// Consumes until the limit is reached, nothing arrives for `timeout`, or standard output closes.
+/// Consumes and prints records until the record limit is reached, no record arrives for `timeout`,
+/// or standard output closes.
 async fn read(
     receiving: &mut ConsumerOutput<'_>,
     env: &Env,
@@ -205,7 +206,7 @@ fn check_position(options: &Options, has_partition: bool) -> Outcome {
     Ok(())
 }
 
-/// The start position in an assigned partition.
+/// The position at which the console consumer starts reading a manually assigned partition.
 enum Start {
     At(Offset),
     Spec(OffsetSpec),
@@ -290,7 +291,7 @@ fn consumer_config(
     Ok(config)
 }
 
-/// The value of `isolation.level`.
+/// Parses the value of the consumer property `isolation.level`.
 pub fn isolation_level(text: &str) -> Result<IsolationLevel, Failure> {
     match text.trim() {
         "read_committed" => Ok(IsolationLevel::ReadCommitted),

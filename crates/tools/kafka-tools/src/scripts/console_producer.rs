@@ -197,7 +197,8 @@ pub fn producer_config(settings: &Properties) -> Result<ProducerConfig, Failure>
     Ok(config)
 }
 
-/// A codec by its name, at its default level.
+/// Parses the name of a compression codec, and returns that codec with its default compression
+/// level.
 pub fn compression(name: &str) -> Result<CompressionWithLevel, Failure> {
     Compression::from_name(name)
         .map(CompressionWithLevel::from)

@@ -107,7 +107,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     outcome.and(closed)
 }
 
-/// Consumes until the limit is reached, nothing arrives for `timeout`, or standard output closes.
+/// Consumes and prints records until the record limit is reached, no record arrives for `timeout`,
+/// or standard output closes.
 async fn read(
     sharing: &mut ShareOutput<'_>,
     printer: &Printer,
@@ -137,7 +138,8 @@ async fn read(
     Ok(())
 }
 
-/// Acquires at most `limit` records per poll, leaving the rest to other members.
+/// Configures a share consumer to acquire at most `limit` records per poll, leaving the rest to the
+/// group's other members.
 pub fn take_no_more_than(config: &mut ShareConsumerConfig, limit: Option<u64>) {
     if let Some(limit) = limit {
         let limit = i32::try_from(limit).unwrap_or(i32::MAX).max(1);

@@ -247,7 +247,8 @@ impl Command<'_> {
         Ok(())
     }
 
-    /// Prints any warning about the group's state. Returns whether rows should follow.
+    /// Prints a warning if the consumer group's state calls for one. Returns whether the group's
+    /// table should be printed afterwards.
     fn warn_about_state(&mut self, description: &GroupDescription, rows: usize) -> bool {
         let group = &description.group;
         match description.state.as_str() {
@@ -411,7 +412,8 @@ impl Command<'_> {
     }
 }
 
-/// Translates a regex error to RE2's wording, where there is an equivalent.
+/// Rewords a regular expression error as the RE2 library, which Kafka uses, would report it, if
+/// there is an equivalent message.
 fn re2_reason(reason: &str) -> &str {
     match reason {
         "unclosed character class" => "missing closing ]",
@@ -437,7 +439,8 @@ const STATES: [&str; 7] = [
 ];
 const TYPES: [&str; 2] = ["Classic", "Consumer"];
 
-/// Parses state or type names case-insensitively into the broker's spelling.
+/// Parses a list of group states or group types, ignoring case, and returns them as the broker
+/// spells them.
 fn parse_names(text: Option<&str>, known: &[&str], what: &str) -> Result<Vec<String>, Failure> {
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     text.split(',')

@@ -13,8 +13,8 @@ use keld_terminal::stdio::Terminal;
 /// Placeholder in the partition column when a topic could not be described.
 const MISSING: &str = "-";
 
-/// Deletes a group's offsets for `partitions` and for `named`, whose entries are `topic` or
-/// `topic:0,1`.
+/// Deletes a group's committed offsets for the given `partitions`, and for the partitions that
+/// `named` selects. Each entry of `named` has the form `topic` or `topic:0,1`.
 pub(super) async fn delete_offsets(
     terminal: &mut Terminal,
     admin: &Admin,

@@ -53,7 +53,8 @@ const DECODERS: [&str; 7] = [
     "value-decoder-class",
 ];
 
-/// Inconsistencies collected during the dump and printed at the end.
+/// The inconsistencies that `kafka-dump-log` finds in log and index files. They are printed at the
+/// end of the dump.
 #[derive(Default)]
 struct Findings {
     /// Offset index entries that disagree with the log, by index file: the offset in the index and
@@ -100,7 +101,7 @@ pub(super) fn run(terminal: &mut Terminal, options: &Options) -> Outcome {
     dump(terminal, files.split(','), choice)
 }
 
-/// Dumps files with all records, for `keld log dump`.
+/// Prints the contents of log segment files, including every record. It implements `keld log dump`.
 pub fn dump_files(
     terminal: &mut Terminal,
     files: &[String],

@@ -200,7 +200,7 @@ fn disabled(features: &[String]) -> Result<BTreeMap<String, i16>, Failure> {
     Ok(updates)
 }
 
-/// The target feature levels of an upgrade or downgrade.
+/// Returns the feature levels that `kafka-features` is asked to upgrade or downgrade to.
 fn levels(
     terminal: &mut Terminal,
     options: &Options,

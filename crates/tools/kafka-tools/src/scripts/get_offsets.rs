@@ -117,9 +117,9 @@ struct Rule {
 }
 
 enum Partitions {
-    /// The listed partitions, or all if empty.
+    /// Selects the partitions with these indexes, or all partitions if the list is empty.
     Set(Vec<i32>),
-    /// A range with an exclusive upper bound.
+    /// Selects the partitions from the first index up to, but not including, the second.
     Range(i32, i32),
 }
 

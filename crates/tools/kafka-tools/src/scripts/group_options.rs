@@ -34,7 +34,7 @@ const SHARED_SPECS: [OptionSpec; 23] = [
     flag("to-current", "Reset to the current offset."),
 ];
 
-/// The topic selector of the consumer and share group scripts.
+/// The option `--topic` of `kafka-consumer-groups` and `kafka-share-groups`.
 pub(super) const TOPIC: OptionSpec =
     value("topic", "topic", "Topic, or topic:0,1 for specific partitions (repeatable).");
 pub(super) const ALL_TOPICS: OptionSpec =
@@ -52,7 +52,8 @@ pub(super) const fn all(own: usize) -> usize {
     SHARED_SPECS.len() + own
 }
 
-/// Concatenates the shared options and a script's own.
+/// Concatenates the command-line options that all group scripts share with the options of one such
+/// script.
 pub(super) const fn with<const OWN: usize, const ALL: usize>(
     own: [OptionSpec; OWN],
 ) -> [OptionSpec; ALL] {
@@ -66,7 +67,8 @@ pub(super) const fn with<const OWN: usize, const ALL: usize>(
     options
 }
 
-/// Fails if an option is given without one of the actions that it applies to.
+/// Fails if a command-line option is given without an action that it applies to. `places` lists
+/// each option with its actions.
 pub(super) fn check_option_actions(options: &Options, places: &[(&str, &[&str])]) -> Outcome {
     let is_lost = |(option, with): &&(&str, &[&str])| {
         options.has(option) && !with.iter().any(|action| options.has(action))
@@ -89,7 +91,8 @@ pub(super) fn check_dry_run(options: &Options) -> Outcome {
     }
 }
 
-/// Fails if `--describe` has more than one view, or `--state` has a value.
+/// Validates the options of `--describe`. Fails if more than one of `--members`, `--offsets` and
+/// `--state` is given, or if `--state` has a value.
 pub(super) fn check_description(options: &Options) -> Outcome {
     if !options.has("describe") {
         return Ok(());

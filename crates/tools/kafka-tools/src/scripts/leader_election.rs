@@ -28,7 +28,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("all-topic-partitions", "Run the election for all eligible partitions."),
 ];
 
-/// This tool's default timeouts, which differ from the client's.
+/// The default timeout properties of `kafka-leader-election`, which differ from the admin client's
+/// defaults.
 const DEFAULT_TIMEOUTS: [(&str, &str); 2] =
     [("default.api.timeout.ms", "30000"), ("request.timeout.ms", "15000")];
 

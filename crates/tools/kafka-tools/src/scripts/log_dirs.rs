@@ -57,7 +57,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     Ok(())
 }
 
-/// Builds an object with its keys in Java's `HashMap` iteration order.
+/// Builds a JSON object with its keys in the iteration order of a Java `HashMap`, to match the
+/// output of Kafka's tool.
 fn object(fields: Vec<(&str, Value)>) -> Value {
     let keys: Vec<&str> = fields.iter().map(|(key, _)| *key).collect();
     let in_order = java_hash_order(&keys).into_iter().filter_map(|at| fields.get(at));

@@ -269,7 +269,7 @@ fn client_properties(file: &Properties) -> Properties {
     file.iter().filter(is_ours).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// A controller as its own configuration file describes it.
+/// A controller to add to the metadata quorum, as its own configuration file describes it.
 #[derive(Debug, PartialEq, Eq)]
 struct NewController {
     id: i32,

@@ -24,7 +24,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command", "word", "One word of the command. Positional arguments have the same effect."),
 ];
 
-/// Commands and their descriptions. The later ones are only available interactively.
+/// The commands of `kafka-metadata-shell` with their descriptions. Those after the first
+/// `NON_INTERACTIVE_COMMANDS` are available only in interactive mode.
 const COMMANDS: [(&str, &str); 10] = [
     ("cat", "Show the contents of metadata files."),
     ("find", "Search for nodes in the directory hierarchy."),
@@ -41,7 +42,8 @@ const COMMANDS: [(&str, &str); 10] = [
 /// The number of leading `COMMANDS` that are also available non-interactively.
 const NON_INTERACTIVE_COMMANDS: usize = 4;
 
-/// Rewrites each positional word as `--command=WORD`.
+/// Rewrites each positional argument of `kafka-metadata-shell` as `--command=WORD`, so that the
+/// option parser accepts it.
 pub(super) fn positionals_as_options(arguments: &[String]) -> Vec<String> {
     let (mut words, mut is_command) = (Vec::new(), false);
     let mut arguments = arguments.iter();
@@ -94,7 +96,8 @@ pub(super) fn run(terminal: &mut Terminal, options: &Options) -> Outcome {
     }
 }
 
-/// Replays the file into a cluster image.
+/// Replays the records of the KRaft metadata file at `path` into an image of the cluster's
+/// metadata.
 fn load(path: &Path) -> Result<ClusterImage, Failure> {
     let mut batches = BatchReader::open(path, u64::MAX)?;
     let mut loader = ImageLoader::new(ClusterImage::empty());
@@ -114,7 +117,7 @@ fn load(path: &Path) -> Result<ClusterImage, Failure> {
     Ok(loader.image().clone())
 }
 
-/// The shell's state.
+/// The state of a `kafka-metadata-shell` session.
 struct Shell {
     root: Node,
     place: Vec<String>,
@@ -162,7 +165,8 @@ impl Shell {
         }
     }
 
-    /// Expands a path that may contain `*`, `?` and `{a,b}` into the matching paths and nodes.
+    /// Expands a glob into the matching entries of the metadata shell's directory tree, each with
+    /// its path. The glob may contain `*`, `?` and `{a,b}`.
     fn matching(&self, path: &str) -> Vec<(Vec<String>, &Node)> {
         let mut parts = if path.starts_with('/') { Vec::new() } else { self.place.clone() };
         for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {

@@ -60,7 +60,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
 
 const ACTIONS: [&str; 5] = ["generate", "execute", "verify", "cancel", "list"];
 
-/// Each action with its required and optional options, apart from the connection options.
+/// Each action of `kafka-reassign-partitions` with its required and its optional command-line
+/// options. The connection options are not listed.
 const RULES: [(&str, &[&str], &[&str]); 5] = [
     ("generate", &["topics-to-move-json-file", "broker-list"], &["disable-rack-aware"]),
     (
@@ -327,7 +328,7 @@ fn failure_lines(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Ve
     refused.map(|(name, error)| format!("{name}: {}", kafka_message(error))).collect()
 }
 
-/// Removes the throttles that could have been set for a plan.
+/// Removes the replication throttles that executing the reassignment `plan` could have set.
 async fn clear_throttles(terminal: &mut Terminal, admin: &Admin, plan: &file::Plan) -> Outcome {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =

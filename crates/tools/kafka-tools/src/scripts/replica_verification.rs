@@ -35,7 +35,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 /// One partition's fetch results, by broker.
 type ReplicaFetches = BTreeMap<BrokerId, ReplicaPart>;
 
-/// The partition that is furthest behind.
+/// The largest replica lag that the replica verification has seen, with its partition and offset.
 struct Lag {
     records: i64,
     partition: TopicPartition,
@@ -132,7 +132,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     }
 }
 
-/// Fetches once from every broker. A broker that fails is left out of this round.
+/// Runs one round of replica verification, which fetches once from every broker. A broker whose
+/// fetch fails is left out of the round.
 async fn round(
     admin: &Admin,
     replicas: &BTreeMap<BrokerId, Vec<TopicPartition>>,
@@ -161,8 +162,9 @@ async fn round(
     parts
 }
 
-/// Compares batches while every replica has one below its high watermark, and advances `offset`
-/// past them. Returns the mismatches as text to append to the partition name.
+/// Compares the fetched batches of one partition across its replicas, and advances `offset` past
+/// the compared batches. Stops once a replica has no further batch below its high watermark.
+/// Returns each checksum mismatch as text to append to the partition name.
 fn compare(
     parts: &ReplicaFetches,
     replicas: usize,

@@ -20,7 +20,7 @@ use keld_ops::kafka_messages::kafka_message;
 use keld_ops::time_spec::duration_ms;
 use keld_terminal::stdio::Terminal;
 
-/// New offsets by partition.
+/// The offsets to which a group is reset, by partition.
 pub(super) type Plan = BTreeMap<TopicPartition, i64>;
 
 /// The command-line options that choose the new offsets in `--reset-offsets`. Exactly one must be
@@ -36,7 +36,7 @@ pub(super) const SCENARIOS: [&str; 8] = [
     "from-file",
 ];
 
-/// Works out new offsets for one group.
+/// Computes the new offsets of one group for `--reset-offsets`.
 pub(super) struct Resetter<'a> {
     pub(super) terminal: &'a mut Terminal,
     pub(super) env: &'a Env,
@@ -45,7 +45,7 @@ pub(super) struct Resetter<'a> {
     pub(super) kind: Kind,
 }
 
-/// The group type.
+/// The type of the group whose offsets are reset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Consumers,
@@ -123,7 +123,8 @@ impl Resetter<'_> {
         }
     }
 
-    /// The selected partitions. Fails if one does not exist.
+    /// Returns the partitions whose offsets the command-line options select for the reset. Fails if
+    /// one does not exist.
     async fn partitions(&mut self, group: &GroupId) -> Result<BTreeSet<TopicPartition>, Failure> {
         let (all, some) = self.kind.scopes();
         if self.options.has(all) {
@@ -271,7 +272,7 @@ impl Resetter<'_> {
     }
 }
 
-/// Sets the offsets of a group without members.
+/// Commits the new offsets in `plan` for a group that has no active members.
 pub(super) async fn commit(admin: &Admin, group: &GroupId, plan: &Plan) -> Outcome {
     let offsets = plan.iter().map(|(partition, offset)| {
         let offset = GroupOffset {
@@ -323,7 +324,8 @@ pub(super) fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, Fa
         .collect()
 }
 
-/// The table of `--dry-run` and `--execute`.
+/// Formats the groups' new offsets as the table that `--reset-offsets` prints with `--dry-run` or
+/// `--execute`.
 pub(super) fn table(plans: &BTreeMap<GroupId, Plan>) -> String {
     let group_width = plans.keys().map(|group| group.as_str().len()).max().unwrap_or(0).max(15);
     let topics = plans.values().flat_map(|plan| plan.keys());
@@ -352,7 +354,8 @@ pub(super) fn table(plans: &BTreeMap<GroupId, Plan>) -> String {
     text
 }
 
-/// The lines of `--export`.
+/// Formats the groups' new offsets as the CSV that `--reset-offsets --export` prints. With
+/// `single`, the group column is omitted.
 pub(super) fn csv(plans: &BTreeMap<GroupId, Plan>, single: bool) -> String {
     let mut text = String::new();
     for (group, plan) in plans {
@@ -367,9 +370,9 @@ pub(super) fn csv(plans: &BTreeMap<GroupId, Plan>, single: bool) -> String {
     text
 }
 
-/// Quotes a field that contains a character for which Kafka's CSV writer adds quotes: a backslash,
-/// or any character up to the comma. Kafka also quotes every field of more than 24 characters, which
-/// a CSV reader does not need.
+/// Quotes a CSV field if it contains a backslash, or any ASCII character up to and including the
+/// comma, as Kafka's CSV writer does. Kafka also quotes every field of more than 24 characters.
+/// This function does not, because CSV readers do not need it.
 fn csv_field(text: &str) -> String {
     if text.chars().any(|letter| letter <= ',' || letter == '\\') {
         format!("\"{}\"", text.replace('"', "\"\""))

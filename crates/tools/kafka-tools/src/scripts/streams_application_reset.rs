@@ -58,7 +58,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with client configs."),
 ];
 
-/// Matches the name of a Streams internal topic after the application ID.
+/// A regular expression for the part of a Kafka Streams internal topic's name that follows the
+/// application ID.
 const INTERNAL: &str = "(-changelog|-repartition|-subscription-registration-topic|\
                         -subscription-response-topic|\
                         .-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
@@ -157,7 +158,8 @@ struct ApplicationResetter<'a> {
 }
 
 impl ApplicationResetter<'_> {
-    /// Resets the group's offsets. Returns whether all topics exist.
+    /// Resets the offsets of the Streams application's consumer group. Returns whether all topics
+    /// that the user named exist.
     async fn offsets(&mut self, topics: &BTreeSet<TopicName>) -> Result<bool, Failure> {
         let input = list(self.options, "input-topics");
         let intermediate = list(self.options, "intermediate-topics");
@@ -209,7 +211,8 @@ impl ApplicationResetter<'_> {
         Ok(are_all_there)
     }
 
-    /// Returns the topics that exist and whether any were missing.
+    /// Returns those of `names` that are among the cluster's `topics`, and whether any were
+    /// missing. Prints the missing names.
     fn existing(
         &mut self,
         what: &str,
@@ -226,7 +229,8 @@ impl ApplicationResetter<'_> {
         (existing, !missing.is_empty())
     }
 
-    /// Plans offsets as `kafka-consumer-groups` would. Defaults to `--to-earliest`.
+    /// Computes the Streams application's new offsets as `kafka-consumer-groups --reset-offsets`
+    /// would. The default is `--to-earliest`.
     async fn plan(
         &mut self,
         topics: &[TopicName],

@@ -3,7 +3,8 @@
 
 use keld_terminal::stdio::Terminal;
 
-/// Prints rows of equal length, including the header row.
+/// Prints `rows` as a table. The header row is included in `rows`, and all rows have the same
+/// number of cells.
 pub(super) fn print(terminal: &mut Terminal, rows: &[Vec<String>]) {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0)

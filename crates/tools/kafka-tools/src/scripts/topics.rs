@@ -84,8 +84,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     }
 }
 
-/// Returns the indexes of distinct `keys` in the iteration order of a Java `HashMap` filled in this
-/// order.
+/// Returns the indexes of `keys` in the order in which a Java `HashMap` would iterate over them, if
+/// they were inserted in the given order. The keys must be distinct.
 pub(super) fn java_hash_order(keys: &[&str]) -> Vec<usize> {
     let mut capacity = 16;
     while keys.len() > capacity / 4 * 3 {
@@ -224,7 +224,8 @@ async fn create(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Ou
     Ok(())
 }
 
-/// Parses `1:2,2:3`: the brokers of partition 0, 1 and so on.
+/// Parses a replica assignment such as `1:2,2:3`, which lists the broker IDs of partition 0, then
+/// of partition 1, and so on.
 fn parse_assignment(text: &str) -> Result<BTreeMap<PartitionIndex, Vec<BrokerId>>, Failure> {
     let mut assignment: BTreeMap<PartitionIndex, Vec<BrokerId>> = BTreeMap::new();
     for (index, part) in (0..).zip(text.split(',')) {
@@ -265,7 +266,8 @@ async fn names(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Failu
         .collect())
 }
 
-/// The matching topics. Fails if there are none, unless `--if-exists` is given.
+/// Returns the existing topics that the command-line options select. Fails if there are none,
+/// unless `--if-exists` is given.
 async fn existing(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Failure> {
     let found = names(admin, options).await?;
     match options.get("topic") {

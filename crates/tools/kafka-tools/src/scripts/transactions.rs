@@ -114,13 +114,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
     }
 }
 
-/// Wraps a reason in Kafka's error message.
+/// Builds an error in the wording of Kafka's `kafka-transactions`, from the action that failed
+/// (`what`) and the `reason`.
 fn failed(what: impl std::fmt::Display, reason: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("{what}: {reason}. Enable debug logging for additional detail."))
 }
 
-/// Returns a function that wraps the client error of a whole request in Kafka's error message, with
-/// `what` as its start.
+/// Returns a function that converts the client error of a failed request into an error in the
+/// wording of Kafka's `kafka-transactions`. The message starts with `what`.
 fn request_failed(what: &str) -> impl Fn(ClientError) -> Failure {
     move |error| match error {
         ClientError::Api { error, .. } => failed(what, kafka_message(&error)),
@@ -132,7 +133,7 @@ fn headers<const N: usize>(names: [&str; N]) -> Vec<Vec<String>> {
     vec![names.map(str::to_owned).to_vec()]
 }
 
-/// Formats a number, or `None`.
+/// Formats an optional number. A missing one is shown as the text `None`.
 fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
 }

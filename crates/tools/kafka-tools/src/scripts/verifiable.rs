@@ -23,7 +23,8 @@ pub(super) use share_consumer::{
 
 use keld_terminal::stdio::Terminal;
 
-/// Prints an event with the additional fields in `more`.
+/// Prints an event of a verifiable producer or consumer as one line of JSON, with the additional
+/// fields in `more`.
 fn print_event(terminal: &mut Terminal, env: &Env, name: &str, more: Value) {
     let mut event = Map::new();
     event.insert("timestamp".to_owned(), json!(env.clock.wall_ms()));
@@ -40,7 +41,8 @@ fn partition_json(partition: &TopicPartition) -> Value {
     json!({ "topic": partition.topic.as_str(), "partition": partition.partition.get() })
 }
 
-/// The fields of a record's `--verbose` event.
+/// Returns the JSON fields of the event that a verifiable consumer prints for each record with
+/// `--verbose`.
 fn record_data(record: &ConsumerRecord) -> Value {
     let text = |bytes: &Option<bytes::Bytes>| {
         bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned())

@@ -26,7 +26,7 @@ pub(super) struct QuotaOwner {
     pub(super) name: String,
 }
 
-/// A single change to the cluster.
+/// A single change that `keld apply` makes to the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Change {
     Create(NewTopic),
@@ -102,7 +102,7 @@ impl Change {
         }
     }
 
-    /// The changed values, with secrets hidden.
+    /// Returns the old and new value of each setting that this change affects, with secrets hidden.
     pub(super) fn details(&self) -> Vec<Setting> {
         let setting = |name: &str, from: Option<String>, to: Option<String>| Setting {
             name: name.to_owned(),
@@ -151,7 +151,7 @@ impl Change {
         }
     }
 
-    /// Whether the change can destroy something that a later apply cannot restore.
+    /// Whether this change can destroy something that a later `keld apply` cannot restore.
     pub(super) fn is_destructive(&self) -> bool {
         match self {
             Self::Settings { settings, .. } => settings.iter().any(|each| deletes_records(&each.name)),

@@ -30,15 +30,17 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Debug)]
 pub(super) struct TargetCluster {
     pub(super) admin: Admin,
-    /// The Schema Registry client. Present only if the applied directory declares schemas.
+    /// The Schema Registry client. Present only if the directory given to `keld apply` declares
+    /// schemas.
     pub(super) registry: Option<SchemaRegistry>,
-    /// The client for the cluster's pipes. Present only if the applied directory declares pipes or
-    /// event classes.
+    /// The client that manages the cluster's pipes (built-in connectors). Present only if the
+    /// directory given to `keld apply` declares pipes or event classes.
     pub(super) pipes: Option<Pipes>,
 }
 
 impl TargetCluster {
-    /// Reads the current state of the resource types that the directory declares.
+    /// Reads the cluster's current state for each resource type, such as topics or users, that
+    /// `wanted` declares.
     pub(super) async fn read_state(&self, wanted: &DesiredState) -> Result<ClusterState, Failure> {
         let mut current = ClusterState::default();
         self.read_configs(wanted, &mut current).await?;
@@ -123,7 +125,8 @@ impl TargetCluster {
         }
     }
 
-    /// Quotas by entity name. `*` is the default entity.
+    /// Reads the cluster's quotas for the entity type `kind`, by entity name. The name `*` is the
+    /// default entity.
     async fn quotas(&self, kind: &'static str) -> Result<BTreeMap<String, Quotas>, Failure> {
         let known = self.admin.describe_client_quotas(&[(kind, QuotaMatch::Any)]).await?;
         let known = known.into_iter().map(|(entity, quotas)| {

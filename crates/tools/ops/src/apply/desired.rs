@@ -14,7 +14,8 @@ use crate::arguments::topic_name;
 use crate::command_error::Failure;
 use crate::files::properties;
 
-/// The desired state. A part that is `None` is absent from the directory and left unmanaged.
+/// The cluster state that a directory of files declares for `keld apply`. A field is `None` if the
+/// directory does not declare that resource type, which is then left unmanaged.
 #[derive(Default, Debug)]
 pub(super) struct DesiredState {
     pub(super) topics: Option<BTreeMap<TopicName, Topic>>,

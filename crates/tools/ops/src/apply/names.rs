@@ -7,10 +7,11 @@ use percent_encoding::percent_decode_str;
 
 use crate::command_error::Failure;
 
-/// A file with its parsed name.
+/// A file that declares one resource for `keld apply`, with the resource name and extension parsed
+/// from its file name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct DeclarationFile {
-    /// The decoded resource name.
+    /// The name of the declared resource, percent-decoded from the file name.
     pub(super) name: String,
     /// The file extension.
     pub(super) ending: String,
@@ -34,8 +35,8 @@ pub(super) fn is_misnamed(declared: &str, existing: &str) -> bool {
     declared != existing && normalised(declared) == normalised(existing)
 }
 
-/// The files of a directory, sorted. A file with another extension is an error, because `--prune`
-/// would delete the resource that it declares.
+/// Lists the resource declaration files in `folder`, sorted. A file whose extension is not in
+/// `endings` is an error. If it were skipped, `--prune` would delete the resource that it declares.
 pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<DeclarationFile>, Failure> {
     let wrong = |error| Failure::failed(format!("cannot read {}: {error}", folder.display()));
     let mut files = Vec::new();

@@ -14,7 +14,8 @@ use crate::command_error::Failure;
 
 type Settings = BTreeMap<String, String>;
 
-/// A change to a pipe or to the criticality classes.
+/// A change that `keld apply` makes to a pipe (a built-in connector), or to the classes that rank
+/// the pipes' events by criticality.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PipeChange {
     /// The name of the changed pipe or event classes, as shown in the plan.
@@ -25,15 +26,18 @@ pub(super) struct PipeChange {
     pub(super) change: Change,
 }
 
-/// How the pipes of a cluster differ from the files.
+/// How a cluster's pipes (built-in connectors) differ from those declared in the files for
+/// `keld apply`.
 #[derive(Default, Debug)]
 pub(super) struct Differences {
     pub(super) changes: Vec<PipeChange>,
-    /// Pipes that no file declares.
+    /// The names of the cluster's pipes (built-in connectors) that no file for `keld apply`
+    /// declares.
     pub(super) others: Vec<String>,
 }
 
-/// Compares the declared pipes and classes with the cluster's.
+/// Compares the pipes (built-in connectors) and event classes that are declared for `keld apply`
+/// with those of the cluster.
 pub(super) fn differences(
     pipes: Option<&BTreeMap<String, Settings>>,
     classes: Option<&Settings>,
@@ -77,7 +81,7 @@ pub(super) fn differences(
     Ok(found)
 }
 
-/// The change that deletes an undeclared pipe.
+/// Builds the change that deletes the pipe (built-in connector) `name`, which no file declares.
 pub(super) fn deletion(name: &str) -> PipeChange {
     let change = Change::Delete(name.to_owned());
     PipeChange { what: format!("pipe {name}"), verb: "delete", settings: Vec::new(), change }

@@ -18,19 +18,21 @@ use super::users::{Password, Quotas, User, principal};
 use crate::command_error::Failure;
 use crate::text::{plural, shell_quote};
 
-/// The prefix of internal topics and subjects, such as `_schemas`. They are never pruned.
+/// The name prefix of internal topics and Schema Registry subjects, such as `_schemas`.
+/// `keld apply --prune` never deletes them.
 const INTERNAL_PREFIX: char = '_';
 
 /// The cluster's current state.
 #[derive(Default, Debug)]
 pub(super) struct ClusterState {
-    /// Existing topics that the directory declares.
+    /// The current state of each existing topic that is declared in the files for `keld apply`.
     pub(super) topics: BTreeMap<TopicName, Present>,
-    /// Existing topics that the directory does not declare.
+    /// The existing topics that are not declared in the files for `keld apply`.
     pub(super) others: Vec<TopicName>,
     /// Cluster-wide broker configs. A secret's value is `None`.
     pub(super) brokers: BTreeMap<String, Option<String>>,
-    /// The current state of each Schema Registry subject that the applied directory declares.
+    /// The current state of each Schema Registry subject that is declared in the files for
+    /// `keld apply`.
     pub(super) subjects: BTreeMap<String, schemas::Present>,
     /// The names of all subjects in the Schema Registry, declared or not.
     pub(super) all_subjects: Vec<String>,
@@ -41,10 +43,11 @@ pub(super) struct ClusterState {
     pub(super) user_quotas: BTreeMap<String, Quotas>,
     /// Quotas by client ID.
     pub(super) client_quotas: BTreeMap<String, Quotas>,
-    /// How the cluster's pipes and event classes differ from those that the applied directory
-    /// declares.
+    /// How the cluster's pipes (built-in connectors) and event classes differ from those declared
+    /// in the files for `keld apply`.
     pub(super) pipes: Differences,
-    /// The brokers' `super.users`, such as `User:admin`. They are never pruned.
+    /// The principals in the brokers' `super.users`, such as `User:admin`. `keld apply --prune`
+    /// never deletes them.
     pub(super) super_users: BTreeSet<String>,
 }
 
@@ -59,22 +62,24 @@ pub(super) struct Present {
 /// The options that control which changes `keld apply` plans.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct PlanOptions {
-    /// Whether to delete undeclared resources.
+    /// Whether to delete cluster resources, such as topics, that no file declares.
     pub prune: bool,
     /// Whether to overwrite existing secrets, which cannot be read back for comparison.
     pub secrets: bool,
 }
 
-/// The changes to apply, and the undeclared resources that are left in place.
+/// The changes that `keld apply` will make, and the resources that it leaves in place although no
+/// file declares them.
 #[derive(Default, Debug)]
 pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     pub(super) left: Vec<String>,
-    /// Warnings about differences that `apply` cannot fix.
+    /// Warnings about differences between the files and the cluster that `keld apply` cannot fix.
     pub(super) notes: Vec<String>,
 }
 
-/// Compares the desired state with the current state.
+/// Computes the changes that turn the cluster's current state into the state declared for
+/// `keld apply`.
 pub(super) fn plan(
     wanted: &DesiredState,
     current: &ClusterState,
@@ -337,7 +342,8 @@ impl Plan {
         }
     }
 
-    /// Prunes or lists the resources that no file declares.
+    /// Handles the cluster resources that no file declares. Plans to delete those that `--prune`
+    /// may delete, and lists the others as left in place.
     fn others(
         &mut self,
         wanted: &DesiredState,
@@ -420,7 +426,8 @@ impl Plan {
     }
 }
 
-/// Fails if the resource that is about to be deleted has a file under a slightly different name.
+/// Fails if the resource `existing`, which is about to be pruned, appears to be declared by a file
+/// with a slightly misspelled name.
 fn check_not_misnamed(wanted: &DesiredState, kind: Kind, existing: &str) -> Result<(), Failure> {
     let Some(declared) = wanted.names(kind).into_iter().find(|name| is_misnamed(name, existing))
     else {

@@ -11,7 +11,7 @@ use std::path::Path;
 use crate::command_error::Failure;
 use crate::files;
 
-/// A type of resource that can be pruned.
+/// A type of cluster resource that `keld apply --prune` can delete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Topic,
@@ -35,14 +35,14 @@ impl Kind {
     }
 }
 
-/// The resource names and name prefixes in the `owned` file, which `keld apply --prune` may delete
-/// when no file declares them.
+/// The resources that `keld apply --prune` may delete when no file declares them. The user lists
+/// them, by name or name prefix, in a file called `owned`.
 #[derive(Clone, Debug)]
 pub(super) struct Owned(Vec<(Kind, String)>);
 
 impl Default for Owned {
-    /// Without an `owned` file, `--prune` may delete any undeclared topic, for backward
-    /// compatibility.
+    /// Returns the resources that `keld apply --prune` may delete if there is no file called
+    /// `owned`: any undeclared topic, for backward compatibility.
     fn default() -> Self {
         Self(vec![(Kind::Topic, "*".to_owned())])
     }

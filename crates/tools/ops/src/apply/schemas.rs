@@ -43,12 +43,13 @@ struct Reference {
     version: Option<i32>,
 }
 
-/// A subject's current state.
+/// The current state of a subject in the Schema Registry.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Present {
-    /// The latest version, if there is any.
+    /// The subject's latest schema version, or `None` if it has no version.
     pub(super) latest: Option<i64>,
-    /// The version that equals the declared schema, if any.
+    /// The subject's registered version whose schema equals the one declared in the file, if there
+    /// is one.
     pub(super) same: Option<i64>,
     /// The subject-level compatibility override.
     pub(super) compatibility: Option<String>,
@@ -57,7 +58,7 @@ pub(super) struct Present {
 /// The extension of a subject's settings file.
 const SETTINGS_EXTENSION: &str = "properties";
 
-/// Reads the `schemas` directory.
+/// Reads the Schema Registry subjects that the directory `schemas` declares for `keld apply`.
 pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> {
     let mut subjects: BTreeMap<String, Subject> = BTreeMap::new();
     let mut references = BTreeMap::new();
@@ -115,7 +116,8 @@ fn reference(name: &str, text: &str) -> Reference {
     Reference { name: name.to_owned(), subject: subject.to_owned(), version }
 }
 
-/// Sorts subjects topologically, so that each follows those whose latest version it references.
+/// Sorts Schema Registry subjects in dependency order. A subject comes after every subject whose
+/// latest version it references.
 pub(super) fn ordered(subjects: &BTreeMap<String, Subject>) -> Result<Vec<&String>, Failure> {
     let mut order: Vec<&String> = Vec::new();
     let mut left: Vec<&String> = subjects.keys().collect();
@@ -213,8 +215,8 @@ impl Schema {
         }))
     }
 
-    /// Checks compatibility. Schemas with references are skipped, because those may not be
-    /// registered yet.
+    /// Checks that this schema is compatible with the registered versions of `subject`. A schema
+    /// with references is not checked, because the referenced schemas may not be registered yet.
     pub(super) async fn check(&self, registry: &SchemaRegistry, subject: &str) -> Outcome {
         if !self.references.is_empty() {
             return Ok(());

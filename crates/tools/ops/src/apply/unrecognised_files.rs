@@ -13,17 +13,18 @@ use super::names::is_skipped;
 use super::users::Secret;
 use crate::command_error::Failure;
 
-/// Subdirectories with one file per resource.
+/// The subdirectories from which `keld apply` reads one file per declared resource.
 const RESOURCE_DIRECTORIES: [&str; 5] = ["topics", "users", "clients", "schemas", "pipes"];
 
-/// Files that are read at the top level.
+/// The files that `keld apply` reads at the top level of its input directory.
 const FILES: [&str; 3] = ["owned", "brokers.properties", "classes.properties"];
 
 /// The lower-case names of top-level entries that `keld apply` does not read, but accepts without
 /// reporting them as unrecognised.
 const EXPECTED: [&str; 4] = ["secrets", "readme", "readme.md", "readme.txt"];
 
-/// Entries that tools create in any directory. Names that start with `.git` are ignored too.
+/// The names of files and directories that other tools create in any directory, and that
+/// `keld apply` therefore ignores. Names that start with `.git` are ignored too.
 const TOOL_ENTRIES: [&str; 8] =
     [".DS_Store", ".editorconfig", ".hg", ".hgignore", ".idea", ".keep", ".svn", ".vscode"];
 
@@ -31,7 +32,7 @@ const TOOL_ENTRIES: [&str; 8] =
 const COMPANIONS: [(&str, &str); 7] =
     [("", "~"), ("#", "#"), (".#", ""), (".", ".swp"), (".", ".swo"), (".", ".un~"), ("._", "")];
 
-/// Describes each entry of `root` that is not read, in path order.
+/// Describes each file or directory below `root` that `keld apply` does not read, in path order.
 pub(super) fn entries(root: &Path, folder: &DesiredState) -> Result<Vec<String>, Failure> {
     let users = folder.users.iter().flat_map(|users| users.values());
     let password_files: Vec<&PathBuf> = users
@@ -71,12 +72,13 @@ pub(super) fn entries(root: &Path, folder: &DesiredState) -> Result<Vec<String>,
     Ok(found)
 }
 
-/// The name without a leading dot, extensions or a backup suffix.
+/// Returns a file name without its leading dot, extensions and backup suffix.
 fn stem(name: &str) -> &str {
     name.split(['.', '~', ' ']).find(|part| !part.is_empty()).unwrap_or(name)
 }
 
-/// Whether `name` belongs to a tool, or is an editor's copy of a file that is in `siblings`.
+/// Whether the file `name` can be ignored silently: another tool created it, or it is an editor's
+/// copy of one of the files in `siblings`.
 fn is_harmless(name: &str, siblings: &[String]) -> bool {
     let has_original = |(prefix, suffix): (&str, &str)| {
         let original = name.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix));
@@ -107,7 +109,8 @@ mod tests {
 
     use super::*;
 
-    /// The unrecognised entries of a directory that has one topic, one user and `files`.
+    /// Returns the entries that `keld apply` reports as unrecognised in a test directory with one
+    /// topic, one user and the additional `files`.
     fn found(files: &[&str]) -> Vec<String> {
         let dir = tempfile::tempdir().expect("temporary directory");
         let user = ("users/anna.properties", "password=file:keys/anna");

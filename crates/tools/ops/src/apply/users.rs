@@ -37,13 +37,13 @@ pub(super) struct User {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Password {
     pub(super) secret: Secret,
-    /// The SCRAM mechanisms. Never empty.
+    /// The SCRAM hash algorithms for which the user gets a credential. Never empty.
     pub(super) hashes: Vec<ScramHash>,
-    /// The iteration count, if specified.
+    /// The SCRAM iteration count, if the user's file specifies one.
     pub(super) iterations: Option<NonZeroU32>,
 }
 
-/// The source of a secret.
+/// Where a password is read from: an environment variable or a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Secret {
     Variable(String),
@@ -51,8 +51,8 @@ pub(super) enum Secret {
 }
 
 impl Secret {
-    /// Parses `env:NAME` or `file:PATH`, where the path is relative to `folder`. Invalid input may
-    /// be the secret itself and must not be echoed.
+    /// Parses a reference to a secret: `env:NAME`, or `file:PATH` with a path relative to `folder`.
+    /// Invalid input may be the secret itself, so it must not be shown in errors.
     fn parse(text: &str, folder: &Path) -> Option<Self> {
         match text.split_once(':')? {
             ("env", name) if !name.is_empty() => Some(Self::Variable(name.to_owned())),
@@ -89,7 +89,7 @@ pub(super) fn principal(name: &str) -> String {
 }
 
 impl User {
-    /// Parses a user's file.
+    /// Parses the file that declares a Kafka user's password, quotas and ACLs for `keld apply`.
     pub(super) fn read(
         name: &str,
         settings: &BTreeMap<String, String>,
@@ -152,7 +152,8 @@ fn number(name: &str, text: &str) -> Result<f64, Failure> {
         .ok_or_else(|| Failure::failed(format!("{name}={text} is not a number above 0")))
 }
 
-/// Parses a client's file, which contains only quotas.
+/// Parses the settings of the file that declares a client ID for `keld apply`. Such a file contains
+/// only quotas.
 pub(super) fn quotas(settings: &BTreeMap<String, String>) -> Result<Quotas, Failure> {
     let read = |(name, value): (&String, &String)| {
         if !QUOTAS_OF_CLIENTS.contains(&name.as_str()) {

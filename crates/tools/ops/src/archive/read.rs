@@ -14,21 +14,22 @@ use keld_record::{RecordBatch, crc32c, stored_batches};
 
 use super::{HEAD, Head, Kind, MAGIC, SavedTopic};
 
-/// Read buffer size.
+/// The size in bytes of the buffer for reading a topic archive file.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// An archive file larger than this many bytes is evicted from the page cache during verification,
 /// so that it does not displace data that brokers on the same machine serve.
 const KEPT_BYTES_MAX: u64 = 1 << 30;
 
-/// An unreadable range of the file.
+/// A byte range of a topic archive file that is corrupt or truncated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
     /// The byte position in the archive file at which the unreadable range starts.
     pub at: u64,
-    /// Partition, first offset, next offset and count of the lost records, if the header is intact.
+    /// The records lost in the damaged range of the archive, as partition, first offset, next
+    /// offset and count. `None` if the frame header that describes them is damaged too.
     lost: Option<(i32, i64, i64, u32)>,
-    /// Whether the file is truncated here.
+    /// Whether the archive file ends prematurely in this damaged range.
     pub is_cut: bool,
 }
 
@@ -44,16 +45,17 @@ impl fmt::Display for Damage {
     }
 }
 
-/// The decoded contents of a frame.
+/// The decoded contents of one frame, the checksummed unit in which a topic archive file stores
+/// data.
 #[derive(Clone, Debug)]
 pub(crate) enum Entry {
     Topic(SavedTopic),
-    /// Batches of a partition.
+    /// A frame of a topic archive that holds record batches of one partition.
     Records {
         partition: i32,
         batches: Vec<RecordBatch>,
     },
-    /// Marks the end of a completed save.
+    /// A frame of a topic archive that marks the end of a completed backup run.
     End,
     Damage(Damage),
 }
@@ -65,34 +67,34 @@ pub struct SavedRange {
     pub first: i64,
     /// The offset that follows the partition's last saved record.
     pub next: i64,
-    /// The number of records.
+    /// The number of the partition's records that the archive holds.
     pub records: u64,
     /// The total size of the partition's saved records, in bytes.
     pub bytes: u64,
 }
 
-/// A summary of an archive.
+/// A summary of what a topic archive file contains.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Contents {
-    /// Topic metadata as of the last save.
+    /// The topic's metadata as of the most recent backup run in the archive file.
     pub topic: Option<SavedTopic>,
-    /// The saved range of each partition.
+    /// The offset range and size that the archive file holds of each partition.
     pub partitions: BTreeMap<i32, SavedRange>,
-    /// Whether the last save completed.
+    /// Whether the most recent backup run that wrote to the archive file completed.
     pub is_complete: bool,
     /// The byte ranges of the archive file that are corrupt or truncated.
     pub damages: Vec<Damage>,
-    /// The byte position after the last intact frame.
+    /// The byte position in the archive file at which the last intact frame ends.
     pub(super) whole: u64,
 }
 
 impl Contents {
-    /// The number of readable records.
+    /// Returns the number of readable records in the archive file.
     pub fn records(&self) -> u64 {
         self.partitions.values().map(|range| range.records).sum()
     }
 
-    /// The size of the readable records.
+    /// Returns the total size in bytes of the readable records in the archive file.
     pub fn bytes(&self) -> u64 {
         self.partitions.values().map(|range| range.bytes).sum()
     }
@@ -116,9 +118,9 @@ pub(crate) struct Reader {
     /// The byte position in the archive file at which the next frame begins.
     pub(crate) at: u64,
     pub(crate) length: u64,
-    /// The header of the last intact frame.
+    /// The header of the last intact frame that was read from the archive file.
     head: Option<Head>,
-    /// A buffer to reuse for the next payload.
+    /// A buffer that is reused for the payload of the next frame read from the archive file.
     spare: Vec<u8>,
     passing: PageCacheEvictor,
 }
@@ -138,14 +140,16 @@ impl Reader {
         })
     }
 
-    /// Returns the next entry, or `None` at the end. Meant for the final pass: it evicts what has
-    /// been read from the page cache.
+    /// Reads the next entry of the topic archive file, or returns `None` at its end. Use it only
+    /// for the last pass over the file, because it evicts the data already read from the page
+    /// cache.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
         self.passing.passed(self.file.get_ref(), self.at);
         Ok(self.next_of()?.map(|(entry, _)| entry))
     }
 
-    /// Returns the next entry with its raw payload.
+    /// Reads the next entry of the topic archive file, and returns it with the raw payload of its
+    /// frame.
     fn next_of(&mut self) -> io::Result<Option<(Entry, Bytes)>> {
         if self.at >= self.length {
             return Ok(None);
@@ -176,7 +180,8 @@ impl Reader {
         Ok(Some((entry, payload)))
     }
 
-    /// After an invalid header, skips to the next valid one or to the end of the file.
+    /// After an invalid frame header in the archive file, skips to the next valid header or to the
+    /// end of the file.
     fn skip(&mut self, at: u64) -> io::Result<Entry> {
         let mut next = at + 1;
         loop {
@@ -197,14 +202,14 @@ impl Reader {
     }
 }
 
-/// Reads a header. Returns `None` if it is incomplete or invalid.
+/// Reads a frame header from a topic archive file. Returns `None` if it is incomplete or invalid.
 fn head(file: &mut impl Read) -> io::Result<Option<Head>> {
     let mut bytes = Vec::with_capacity(HEAD);
     file.take(HEAD as u64).read_to_end(&mut bytes)?;
     Ok(bytes.first_chunk().and_then(Head::decode))
 }
 
-/// Decodes a payload. Returns `None` if it is corrupt.
+/// Decodes the payload of one frame of a topic archive file. Returns `None` if it is corrupt.
 fn entry(head: &Head, payload: &Bytes) -> Option<Entry> {
     if crc32c(payload) != head.sum {
         return None;
@@ -236,8 +241,8 @@ fn find(file: &mut impl Read, wanted: &[u8]) -> io::Result<Option<u64>> {
     }
 }
 
-/// Reads the whole file and verifies every checksum. `tell` receives the position and the file
-/// length.
+/// Reads a whole topic archive file, verifies every checksum and summarizes the contents. For
+/// progress reports, `tell` receives the current byte position and the file length.
 pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<Contents> {
     let mut reader = Reader::open(path)?;
     let mut contents = Contents::default();
@@ -267,8 +272,8 @@ pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<
     Ok(contents)
 }
 
-/// Summarizes a file from its frame headers and topic frames. Also verifies the last payload to
-/// detect a torn write.
+/// Summarizes a topic archive file without reading all records, from its frame headers and topic
+/// metadata. Also verifies the last frame's payload, to detect a torn write.
 pub(super) fn survey_heads(file: &mut File) -> io::Result<Contents> {
     let length = file.metadata()?.len();
     let mut contents = Contents::default();

@@ -28,7 +28,7 @@ fn topic() -> SavedTopic {
     }
 }
 
-/// Writes three record frames across two partitions.
+/// Writes a test archive file with three frames of records, spread over two partitions.
 fn write(path: &Path) {
     let (mut writer, contents) = Writer::open(path).expect("opened");
     assert_eq!(contents, Contents::default());
@@ -39,7 +39,8 @@ fn write(path: &Path) {
     writer.end().expect("written");
 }
 
-/// Returns the record count of intact frames and the damage reports.
+/// Reads an archive file. Returns the number of records in its intact frames, and a message for
+/// each damaged range.
 fn read(path: &Path) -> (u64, Vec<String>) {
     let contents = survey(path, |_, _| {}).expect("a file");
     let mut reader = Reader::open(path).expect("a file");

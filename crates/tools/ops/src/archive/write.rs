@@ -10,10 +10,10 @@ use keld_record::{RecordBatch, crc32c_of_parts};
 use super::read::{Contents, survey_heads};
 use super::{HEAD, Head, Kind, SavedTopic};
 
-/// Write buffer size.
+/// The size in bytes of the buffer for writing a topic archive file.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Appends frames to an archive.
+/// Appends checksummed frames of records and metadata to a topic archive file.
 #[derive(Debug)]
 pub(crate) struct Writer {
     file: BufWriter<File>,
@@ -23,7 +23,8 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Opens a file and summarizes its contents. Truncates an incomplete last frame.
+    /// Opens a topic archive file for appending, and summarizes what it already contains. An
+    /// incomplete last frame is truncated.
     pub(crate) fn open(path: &Path) -> io::Result<(Self, Contents)> {
         let mut file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -60,7 +61,8 @@ impl Writer {
         self.frame(head, &[text.as_bytes()])
     }
 
-    /// Writes consecutive batches of a partition. `next` is the offset at which to resume.
+    /// Writes consecutive record batches of a partition to the archive file. `next` is the offset
+    /// at which a later backup of the partition resumes.
     pub(crate) fn records(
         &mut self,
         partition: i32,
@@ -75,7 +77,7 @@ impl Writer {
         self.frame(head, &parts)
     }
 
-    /// Writes the end frame and syncs the file.
+    /// Writes the marker for a completed backup run, and syncs the archive file to disk.
     pub(crate) fn end(&mut self) -> io::Result<()> {
         let head = Head {
             kind: Kind::End,

@@ -26,33 +26,34 @@ const BUFFER_BYTES: usize = 64 << 20;
 /// Maximum request size in bytes. A request has one batch per partition.
 const REQUEST_BYTES_MAX: usize = 8 << 20;
 
-/// Maximum number of frames read ahead of the producer.
+/// The maximum number of archive file frames, each a group of record batches, that are read ahead
+/// of the producer.
 const ENTRIES_AHEAD_MAX: usize = 64;
 
-/// A partition's next offset, and the number of archived records to skip because they are already
-/// loaded.
+/// The position of a restore in one partition: the next offset to write, and the number of archived
+/// records to skip because they were restored earlier.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PartitionCursor {
     pub(super) next: i64,
     pub(super) skipped: i64,
 }
 
-/// An in-flight batch.
+/// A record batch that has been sent to the broker and not acknowledged yet.
 struct InFlight {
     partition: i32,
     delivery: Delivery,
     expected: i64,
 }
 
-/// Writes batches to a topic and checks their offsets.
+/// Produces record batches to a topic, and checks that each one gets the expected offset.
 pub(crate) struct BatchWriter {
     topic: TopicName,
     /// The `acks=1` producer, for all but the last batch of each partition.
     fast: Producer,
-    /// The `acks=all` producer, for the last batches.
+    /// The `acks=all` producer, for the last batch of each partition.
     safe: Producer,
     cursors: BTreeMap<i32, PartitionCursor>,
-    /// The size limit for merged batches.
+    /// The maximum size in bytes of a record batch that is formed by merging smaller ones.
     bytes_max: usize,
     /// Each partition's latest batch, not sent yet because a partition's final batch must be sent
     /// with `acks=all`.
@@ -60,8 +61,8 @@ pub(crate) struct BatchWriter {
     in_flight: VecDeque<InFlight>,
     pub(crate) records: u64,
     pub(super) bytes: u64,
-    /// For each partition whose records got other offsets than in the archive: the first such
-    /// record's old and new offset.
+    /// The partitions whose records were restored at different offsets than they have in the
+    /// archive. Each maps to the old and the new offset of its first such record.
     pub(super) moved: BTreeMap<i32, (i64, i64)>,
 }
 
@@ -135,7 +136,8 @@ impl BatchWriter {
         self.finish().await
     }
 
-    /// Sends a partition's batches, holding back the last one.
+    /// Produces record batches to `partition`. The last batch is held back, because a partition's
+    /// final batch must be sent with `acks=all`.
     pub(crate) async fn take(&mut self, partition: i32, mut batches: &[RecordBatch]) -> Outcome {
         while let Some(cursor) =
             self.cursors.get_mut(&partition).filter(|cursor| cursor.skipped > 0)
@@ -202,8 +204,8 @@ impl BatchWriter {
     }
 }
 
-/// Checks that a batch got the expected offset. A deduplicated retry has no offset; the next batch
-/// verifies it.
+/// Checks that the broker wrote a batch at the `expected` offset. A retry that the broker
+/// deduplicated reports no offset and passes. The check of the next batch then covers it.
 fn check(partition: i32, expected: i64, offset: i64) -> Outcome {
     match offset {
         _ if offset == expected || offset < 0 => Ok(()),

@@ -11,11 +11,12 @@ use keld_types::TopicName;
 /// Maximum size of a merged batch. Larger ones gain little, and consumers must fetch batches whole.
 const BYTES_MAX: usize = 256 << 10;
 
-/// The most bytes by which a record can grow when its batch is merged with others, because its
-/// offset delta, timestamp delta and length are varints.
+/// The maximum number of bytes by which a record can grow when its batch is merged with others. It
+/// can grow because its offset delta, timestamp delta and length are varints.
 const GROWTH_MAX: usize = 14;
 
-/// The merged batch size limit for a topic, or 0 if its configs cannot be read.
+/// Returns the maximum size in bytes to which record batches may be merged for `topic`, or 0 if the
+/// topic's configs cannot be read.
 pub(super) async fn bytes_max(admin: &Admin, topic: &TopicName) -> usize {
     let limits = async {
         // The broker may not have a new topic's metadata yet.

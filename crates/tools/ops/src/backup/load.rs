@@ -36,41 +36,42 @@ pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub struct LoadRequest {
     /// The path of the archive file to restore the topic from.
     pub file: PathBuf,
-    /// The target topic. Default: the saved name.
+    /// The name of the topic to restore into. By default it is the name stored in the archive file.
     pub topic: Option<String>,
-    /// Whether to skip the records that an interrupted load has already written.
+    /// Whether to resume an interrupted restore, skipping the records that it has already written.
     pub resume: bool,
-    /// Whether the topic may already have records.
+    /// Whether to allow restoring into a topic that already has records.
     pub append: bool,
-    /// Whether to load the readable parts of a damaged file.
+    /// Whether to restore the readable parts of a damaged archive file.
     pub salvage: bool,
-    /// The replication factor of a new topic. Default: the broker's.
+    /// The replication factor if the restore creates the topic. `None` uses the broker's default.
     pub replicas: Option<i16>,
-    /// Whether to create the topic without the saved configs.
+    /// Whether to create the topic without the configs stored in the archive file.
     pub no_configs: bool,
 }
 
-/// The result of a load.
+/// The result of restoring a topic from an archive file.
 #[derive(Clone, Debug, Serialize)]
 pub struct LoadReport {
-    /// The target topic.
+    /// The name of the topic that the records were restored into.
     pub topic: String,
-    /// The number of records written.
+    /// The number of records that the restore wrote to the topic.
     pub records: u64,
     /// The total size of the restored records, in bytes.
     pub bytes: u64,
-    /// Whether every record has its original offset.
+    /// Whether every restored record has the same offset as in the archive file.
     pub same_offsets: bool,
-    /// For each partition whose records got other offsets than in the archive: the first such
-    /// record's old and new offset.
+    /// The partitions whose records were restored at different offsets than they have in the
+    /// archive. Each maps to the old and the new offset of its first such record.
     #[serde(skip)]
     pub changed_offsets: BTreeMap<i32, (i64, i64)>,
-    /// The duration of the copy.
+    /// How long restoring the records took.
     #[serde(skip)]
     pub took: Duration,
 }
 
-/// Writes the file's records to the topic. `contents` is the result of [`verify`].
+/// Restores a topic by producing the records of an archive file to it. `contents` is the result of
+/// [`verify`].
 pub async fn load(
     admin: &Admin,
     load: &LoadRequest,
@@ -111,7 +112,8 @@ pub async fn load(
     })
 }
 
-/// Verifies every checksum of the file and returns its contents. Needs no cluster.
+/// Verifies every checksum of a topic archive file, and returns a summary of its contents. Needs no
+/// connection to a cluster.
 pub async fn verify(
     env: &Env,
     load: &LoadRequest,
@@ -165,8 +167,8 @@ pub async fn verify(
     Ok(contents)
 }
 
-/// Creates the topic, or checks that the existing one has enough partitions. Returns whether it was
-/// created.
+/// Creates the target topic of a restore, or checks that the existing topic has enough partitions.
+/// Returns whether it was created.
 async fn prepare(
     monitor: &mut dyn Monitor,
     admin: &Admin,

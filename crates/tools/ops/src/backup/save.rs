@@ -32,24 +32,26 @@ use crate::text::grouped_plural;
 /// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;
 
-/// Target frame size in bytes. Each frame has one checksum, so a corrupt byte loses one frame.
+/// The target size in bytes of a frame, the unit in which a topic archive file stores records. Each
+/// frame has one checksum, so a corrupt byte loses one frame.
 const FRAME_BYTES: usize = 256 * 1024;
 
-/// Maximum number of frames queued for the writer thread.
+/// The maximum number of frames, each a group of record batches, queued for the thread that writes
+/// the archive file.
 const FRAMES_AHEAD_MAX: usize = 64;
 
-/// The result of a save.
+/// The result of backing up a topic to an archive file.
 #[derive(Clone, Debug, Serialize)]
 pub struct SaveReport {
-    /// The path of the file.
+    /// The path of the archive file that the topic was backed up to.
     pub file: String,
-    /// The number of records that this run added.
+    /// The number of records that this backup run added to the archive file.
     pub added: u64,
-    /// The number of records in the file.
+    /// The total number of records in the archive file, including those from earlier backup runs.
     pub records: u64,
-    /// The size of the added records.
+    /// The size in bytes of the records that this backup run added.
     pub bytes: u64,
-    /// The duration of the copy, or `None` if the file was already up to date.
+    /// How long the backup took, or `None` if the archive file was already up to date.
     #[serde(skip)]
     pub took: Option<Duration>,
 }
@@ -61,7 +63,7 @@ struct Frame {
     next: i64,
 }
 
-/// An offset range of a partition that is not in the file yet.
+/// An offset range of a partition that has not been backed up to the archive file yet.
 #[derive(Clone, Debug)]
 struct MissingRange {
     partition: TopicPartition,
@@ -69,7 +71,8 @@ struct MissingRange {
     to: i64,
 }
 
-/// Appends the topic's committed records that the file at `path` does not have yet.
+/// Backs up a topic: appends those of its committed records that the archive file at `path` does
+/// not have yet.
 pub async fn save(
     admin: &Admin,
     name: &TopicName,
@@ -155,7 +158,8 @@ fn check_same(known: &Contents, topic: &SavedTopic, path: &Path) -> Outcome {
     Err(Failure::failed(reason).with_hint("save to another file: `keld topic save TOPIC FILE`"))
 }
 
-/// Computes the offset ranges missing from the file.
+/// Computes the offset ranges of the topic's partitions that have not been backed up to the archive
+/// file yet.
 async fn missing_ranges(
     monitor: &mut dyn Monitor,
     admin: &Admin,
@@ -190,7 +194,7 @@ async fn missing_ranges(
     Ok(wanted)
 }
 
-/// The totals and outcome of the writer thread.
+/// The totals and the outcome of the thread that writes the archive file.
 struct Written {
     records: u64,
     bytes: u64,
@@ -205,8 +209,8 @@ struct Copying<'a> {
 }
 
 impl Copying<'_> {
-    /// Copies until completion, an error or a stop request. The file ends on a frame boundary in
-    /// every case.
+    /// Copies records from the topic to the archive file until all are copied, an error occurs or a
+    /// stop is requested. In every case the file ends with a complete frame.
     async fn copy(
         &mut self,
         monitor: &mut dyn Monitor,
@@ -286,8 +290,8 @@ impl Copying<'_> {
     }
 }
 
-/// Reads an offset range, fetching ahead while the previous response is queued. Stops early if the
-/// writer is gone.
+/// Fetches an offset range of a partition and queues its batches for the thread that writes the
+/// archive file. The next fetch overlaps with the queueing. Stops early if that thread has exited.
 async fn read(
     admin: &Admin,
     wanted: MissingRange,
@@ -324,7 +328,8 @@ async fn read(
     }
 }
 
-/// Groups batches into frames and queues them. Returns `false` if the writer is gone.
+/// Groups record batches into archive frames, and queues them for the thread that writes the
+/// archive file. Returns `false` if that thread has exited.
 async fn queue_frames(
     partition: i32,
     (at, batches): (i64, Vec<RecordBatch>),

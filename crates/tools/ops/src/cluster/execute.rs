@@ -19,11 +19,11 @@ use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::text::plural;
 use crate::throttle;
 
-/// Maximum concurrent incoming replicas per broker. More would only compete for its disk and
-/// network.
+/// The maximum number of replicas that a reassignment copies to one broker at a time. More would
+/// only compete for its disk and network.
 const MOVES_PER_BROKER: usize = 5;
 
-/// Interval between progress polls.
+/// The interval between checks of the progress of partition reassignments.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait for a broker's metadata to reflect a reassignment that the controller has
@@ -33,15 +33,15 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of partitions per reassignment or election request.
 const BATCH_MAX: usize = 500;
 
-/// The result of executing a plan.
+/// The result of executing a partition reassignment plan.
 #[derive(Debug, Default, Serialize)]
 pub struct ExecutionReport {
-    /// The number of partitions that were changed.
+    /// The number of partitions whose replicas were moved or reordered.
     #[serde(rename = "changed")]
     pub moved: usize,
-    /// The bytes copied.
+    /// The number of bytes that the reassignments copied between brokers.
     pub bytes: u64,
-    /// The duration of the execution.
+    /// How long the partition reassignments took.
     #[serde(rename = "took_ms", serialize_with = "milliseconds")]
     pub took: Duration,
     /// Partitions that did not end up as planned, with the reason.
@@ -79,12 +79,14 @@ pub(super) struct PlanExecutor<'a> {
     pub(super) admin: &'a Admin,
     /// Live brokers, on which throttles can be set.
     pub(super) live: BTreeSet<BrokerId>,
-    /// The throttle in bytes per second per broker.
+    /// The replication throttle for the reassignments, in bytes per second per broker. `None` means
+    /// unthrottled.
     pub(super) throttle: Option<u64>,
 }
 
 impl PlanExecutor<'_> {
-    /// Executes the moves. When stopped it returns an error and the started reassignments continue.
+    /// Executes the partition reassignments `moves` and waits for them. If a stop is requested, it
+    /// returns an error, and the reassignments already started continue in the cluster.
     pub(super) async fn execute(
         &self,
         monitor: &mut dyn Monitor,
@@ -171,7 +173,8 @@ impl PlanExecutor<'_> {
         Ok(rejected)
     }
 
-    /// The bytes copied so far to the new replicas of the ongoing moves.
+    /// Returns the number of bytes that the reassignments `in_flight` have copied to their new
+    /// replicas so far.
     async fn copied_bytes(&self, in_flight: &[&Move]) -> u64 {
         let mut expected: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for change in in_flight {
@@ -235,8 +238,8 @@ impl PlanExecutor<'_> {
         Ok(())
     }
 
-    /// Describes the moved partitions, waiting briefly for the last change to reach the responding
-    /// broker.
+    /// Describes the reassigned partitions. Waits briefly for the last reassignment to reach the
+    /// metadata of the broker that responds.
     async fn describe(
         &self,
         moves: &[Move],
@@ -294,7 +297,8 @@ fn is_as_planned(found: &PartitionDescription, change: &Move) -> bool {
     have == change.to.iter().collect()
 }
 
-/// Takes the waiting moves whose destination brokers are below `MOVES_PER_BROKER`.
+/// Removes and returns the `waiting` reassignments that can start now. One can start if each of its
+/// destination brokers is receiving fewer than `MOVES_PER_BROKER` replicas.
 fn take_startable<'a>(waiting: &mut VecDeque<&'a Move>, in_flight: &[&'a Move]) -> Vec<&'a Move> {
     let mut receiving: BTreeMap<BrokerId, usize> = BTreeMap::new();
     for id in in_flight.iter().flat_map(|change| change.added()) {

@@ -23,7 +23,8 @@ pub use self::quorum::{QuorumStatus, ReplicaLag};
 use super::snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
 
-/// The default free-space percentage below which a volume is reported.
+/// The default percentage of free space below which the health check reports a disk volume as
+/// nearly full.
 pub const FREE_PERCENT_MIN: u8 = 10;
 
 /// The environment variable that overrides [`FREE_PERCENT_MIN`].
@@ -49,7 +50,7 @@ pub struct HealthReport {
     pub partitions: usize,
     /// The state of the metadata quorum. `None` if it could not be described.
     pub quorum: Option<QuorumStatus>,
-    /// The findings, most severe first.
+    /// The problems and notes that the health check found, most severe first.
     pub findings: Vec<Finding>,
 }
 
@@ -60,11 +61,13 @@ struct Symptoms {
     /// `min.insync.replicas` by topic.
     min_isr: BTreeMap<TopicName, usize>,
     quorum: Result<DescribeQuorumResponse, ClientError>,
-    /// The free-space percentage below which a volume is reported.
+    /// The percentage of free space below which the health check reports a disk volume as nearly
+    /// full.
     free_min: u8,
 }
 
-/// Runs all checks. Volumes with less than `free_min` percent free are reported.
+/// Runs all cluster health checks. Disk volumes with less than `free_min` percent of free space are
+/// reported as nearly full.
 pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure> {
     Ok(report(&gather(admin, free_min).await?))
 }
@@ -84,7 +87,7 @@ async fn gather(admin: &Admin, free_min: u8) -> Result<Symptoms, Failure> {
     Ok(Symptoms { min_isr: min_isr.collect(), snapshot, quorum, free_min })
 }
 
-/// Returns all findings, most severe first.
+/// Evaluates the cluster's state, and returns all health problems and notes, most severe first.
 fn diagnose(Symptoms { snapshot, min_isr, quorum, free_min }: &Symptoms) -> Vec<Finding> {
     let mut findings = checks::damaged(snapshot);
     findings.extend(quorum::check(quorum, snapshot));

@@ -18,7 +18,8 @@ use keld_types::{BrokerId, TopicPartition};
 
 use super::snapshot::ClusterSnapshot;
 
-/// A partition's assignment, or its target if it is being reassigned.
+/// A partition's replica assignment. For a partition that is being reassigned, it is the target
+/// assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Assignment {
     pub(super) replicas: Vec<BrokerId>,
@@ -28,7 +29,8 @@ pub(super) struct Assignment {
     pub(super) bytes: u64,
 }
 
-/// The input of planning: brokers and partition assignments.
+/// The brokers and replica assignments of a cluster, from which partition reassignments are
+/// planned.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
     /// Each registered broker's rack.
@@ -54,7 +56,7 @@ impl Move {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
     }
 
-    /// The total bytes to copy.
+    /// Returns the total number of bytes that this reassignment copies to new replicas.
     pub(super) fn bytes_copied(&self) -> u64 {
         self.bytes.saturating_mul(u64::try_from(self.added().count()).unwrap_or(u64::MAX))
     }
@@ -72,7 +74,7 @@ pub(super) struct TooFewBrokers {
 }
 
 impl Layout {
-    /// Builds the layout that results once the ongoing reassignments complete.
+    /// Builds the cluster's replica layout as it will be once the ongoing reassignments complete.
     pub(super) fn of(snapshot: &ClusterSnapshot) -> Self {
         let sizes = snapshot.sizes();
         let racks = snapshot.brokers.iter().map(|(id, broker)| (*id, broker.rack.clone()));
@@ -101,7 +103,7 @@ impl Layout {
         layout
     }
 
-    /// The layout once these moves are done.
+    /// Returns the cluster's replica layout as it will be once the reassignments `moves` are done.
     pub(super) fn after(&self, moves: &[Move]) -> Self {
         let mut layout = self.clone();
         for change in moves {
@@ -178,8 +180,8 @@ impl Loads {
         self.bytes.get(&id).copied().unwrap_or(0)
     }
 
-    /// A broker's load: its share of all replicas plus its share of all bytes, over a common
-    /// denominator.
+    /// Returns the load of broker `id` as one comparable number: its fraction of all replicas plus
+    /// its fraction of all bytes, scaled to a common denominator.
     fn weight(&self, id: BrokerId) -> u128 {
         let total =
             |map: &BTreeMap<BrokerId, u64>| map.values().map(|n| u128::from(*n)).sum::<u128>();
@@ -189,7 +191,8 @@ impl Loads {
     }
 }
 
-/// Moves every replica off `node`, the largest first.
+/// Plans the reassignments that move every replica off the broker `node`, the largest replica
+/// first.
 pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers> {
     let mut loads = Loads::of(layout);
     let eligible: Vec<BrokerId> =
@@ -231,8 +234,9 @@ pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFew
     Ok(moves)
 }
 
-/// Moves `node` to the end of the replica list wherever it is the current or preferred leader.
-/// Partitions without another eligible in-sync replica are skipped.
+/// Plans to take partition leadership away from the broker `node`. It goes to the end of the
+/// replica list of each partition for which it is the current or preferred leader. Partitions
+/// without another eligible in-sync replica are skipped.
 pub(super) fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
     let mut loads = Loads::of(layout);
     let mut moves = Vec::new();
@@ -258,7 +262,8 @@ pub(super) fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
     moves
 }
 
-/// Moves the eligible replica with the fewest leaderships to the front. The others keep their
+/// Chooses a new preferred leader by moving it to the front of `replicas`. It is the broker that
+/// leads the fewest partitions among those that `fits` accepts. The other replicas keep their
 /// order.
 fn put_first(replicas: &mut Vec<BrokerId>, fits: impl Fn(BrokerId) -> bool, loads: &Loads) {
     let candidates = replicas.iter().copied().filter(|id| fits(*id));

@@ -16,7 +16,8 @@ use super::snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
 
-/// The copy rate assumed without a throttle, in bytes per second per broker.
+/// The replica copy rate, in bytes per second per broker, that is assumed for estimating the
+/// duration of an unthrottled reassignment.
 const RATE_ASSUMED: u64 = 100_000_000;
 
 /// A request to drain a broker.
@@ -24,7 +25,8 @@ const RATE_ASSUMED: u64 = 100_000_000;
 pub struct DrainRequest {
     /// The broker to drain. If it is down, its replicas are rebuilt on other brokers.
     pub broker: BrokerId,
-    /// Whether to move only the leaders, which copies no data.
+    /// Whether to move only partition leadership off the broker and leave its replicas in place.
+    /// That copies no data.
     pub leaders_only: bool,
     /// The replication throttle in bytes per second per broker.
     pub throttle: Option<NonZeroU64>,
@@ -36,47 +38,51 @@ pub struct ReassignmentPlan {
     layout: Layout,
     /// The unfenced brokers.
     live: BTreeSet<BrokerId>,
-    /// Preferred leader changes. They copy no data and run first.
+    /// The planned changes of preferred leaders. They copy no data, and run before the replica
+    /// moves.
     leaders: Vec<Move>,
     moves: Vec<Move>,
     throttle: Option<u64>,
 }
 
-/// The description of a plan, with its estimated duration.
+/// The displayable description of a partition reassignment plan, with its estimated duration.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlanReport {
-    /// Preferred leader changes, which run first.
+    /// The planned changes of preferred leaders, which run before the replica moves.
     pub leaders: Vec<PlannedChange>,
     /// The planned partition reassignments, apart from the preferred leader changes that run first.
     pub moves: Vec<PlannedChange>,
-    /// The total bytes to copy.
+    /// The total number of bytes that the planned reassignments copy between brokers.
     pub bytes: u64,
     /// The estimated duration of the reassignments, in seconds.
     pub seconds: u64,
-    /// The copy rate per broker on which the estimate is based.
+    /// The replica copy rate, in bytes per second per broker, from which the reassignments'
+    /// duration is estimated.
     pub bytes_per_second: u64,
-    /// Whether the copy rate in the estimate is a requested throttle. Otherwise the rate is an
-    /// assumption.
+    /// Whether `bytes_per_second` is a replication throttle that the user requested. If `false`, it
+    /// is an assumed rate for an unthrottled reassignment.
     pub throttled: bool,
 }
 
-/// The planned change of one partition.
+/// The planned reassignment of one partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlannedChange {
     /// The topic of the partition to reassign.
     pub topic: String,
     /// The partition index.
     pub partition: i32,
-    /// The current replicas.
+    /// The broker IDs of the partition's replicas before the reassignment.
     pub from: Vec<i32>,
-    /// The new replicas, with the preferred leader first.
+    /// The broker IDs of the partition's replicas after the reassignment, with the preferred leader
+    /// first.
     pub to: Vec<i32>,
-    /// The bytes to copy.
+    /// The number of bytes that reassigning this partition copies between brokers.
     pub bytes: u64,
 }
 
 impl PlannedChange {
-    /// The number of new replicas. It is 0 if only their order changes.
+    /// Returns the number of replicas that this reassignment creates on other brokers. It is 0 if
+    /// only the order of the replicas changes.
     pub fn copies(&self) -> usize {
         self.to.iter().filter(|id| !self.from.contains(id)).count()
     }
@@ -134,8 +140,9 @@ impl ReassignmentPlan {
         self.leaders.is_empty() && self.moves.is_empty()
     }
 
-    /// Whether executing the plan has any effect. An empty plan with a throttle still removes the
-    /// throttles that an interrupted run left behind.
+    /// Whether executing this reassignment plan has any effect. Even an empty plan has one if a
+    /// throttle was requested: it removes the replication throttles that an interrupted run left
+    /// behind.
     pub fn has_work(&self) -> bool {
         !self.is_empty() || self.throttle.is_some()
     }
@@ -161,7 +168,8 @@ impl ReassignmentPlan {
         }
     }
 
-    /// Executes the plan. If it is stopped, the reassignments that were started continue.
+    /// Executes the planned partition reassignments. If a stop is requested, the reassignments
+    /// already started continue in the cluster.
     pub async fn execute(
         &self,
         admin: &Admin,
@@ -181,8 +189,8 @@ impl ReassignmentPlan {
     }
 }
 
-/// Converts ongoing reassignments to moves, so that they are awaited. Resubmitting an ongoing
-/// reassignment has no effect.
+/// Converts the cluster's ongoing reassignments to planned moves, so that executing the plan also
+/// waits for them. Resubmitting an ongoing reassignment has no effect.
 fn ongoing_moves(
     snapshot: &ClusterSnapshot,
     is_ours: impl Fn(&keld_client::Reassignment) -> bool,

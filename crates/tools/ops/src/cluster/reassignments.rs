@@ -22,7 +22,7 @@ pub struct ReassignmentProgress {
     partition: String,
     adding: Vec<i32>,
     removing: Vec<i32>,
-    /// The size of the largest replica.
+    /// The size in bytes of the largest replica of the partition that is being reassigned.
     bytes: u64,
     /// The percentage of the partition's data that its new replicas have copied. `None` if there is
     /// nothing to copy.
@@ -93,8 +93,9 @@ pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
     Ok(Done::new(format!("cancelled {}", plural(ended.len(), "reassignment"))))
 }
 
-/// The size of the largest replica, and the percentage of it that the new replicas have. The
-/// percentage is `None` if there is nothing to copy.
+/// Returns the progress of one partition's reassignment: the size in bytes of its largest replica,
+/// and the percentage of that size that the new replicas have copied. The percentage is `None` if
+/// there is nothing to copy.
 fn copied(
     sizes: &BTreeMap<(TopicPartition, BrokerId), u64>,
     partition: &TopicPartition,

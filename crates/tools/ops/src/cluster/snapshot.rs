@@ -31,7 +31,8 @@ pub(super) struct ClusterSnapshot {
 }
 
 impl ClusterSnapshot {
-    /// Takes a snapshot. Fails if no broker responds.
+    /// Queries the cluster's brokers, topics, reassignments and log directories. Fails if no broker
+    /// responds.
     pub(super) async fn take(admin: &Admin) -> Result<Self, ClientError> {
         let cluster = match admin.describe_cluster(true).await {
             Ok(cluster) => cluster,
@@ -109,7 +110,7 @@ impl ClusterSnapshot {
             .collect()
     }
 
-    /// Fails if the snapshot lacks data that planning needs.
+    /// Fails if this cluster snapshot lacks data that is needed to plan partition reassignments.
     pub(super) fn check_for_planning(&self) -> Result<(), ClientError> {
         if let Err(error) = &self.reassignments {
             return Err(error.clone());
@@ -135,7 +136,7 @@ pub(super) fn sizes<'a>(
     sizes
 }
 
-/// The replicas of a directory.
+/// Iterates over the partition replicas that a broker's log directory holds.
 pub(super) fn replicas(
     directory: &DescribeLogDirsResult,
 ) -> impl Iterator<

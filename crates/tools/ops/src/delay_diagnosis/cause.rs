@@ -9,8 +9,8 @@ pub struct Cause {
     pub kind: &'static str,
     /// A description of the problem that causes the delay.
     pub what: String,
-    /// The suggested fix.
+    /// The suggested fix for this cause of delay.
     pub next: String,
-    /// The start of the condition in epoch milliseconds, if known.
+    /// The time at which this cause of delay began, in epoch milliseconds, if it is known.
     pub since_ms: Option<i64>,
 }

@@ -13,21 +13,22 @@ use super::samples::{Samples, topic_partition};
 use crate::groups::OpenTransaction;
 use crate::text::{plural, shell_quote};
 
-/// Producer delay is reported only if a producer was waiting for a commit in at least this
-/// percentage of a partition's samples.
+/// A partition is reported as delaying its producers only if at least this percentage of its
+/// samples show a producer waiting for its records to be committed.
 const AWAITED_PERCENT_MIN: i64 = 5;
 
-/// A disk or follower is named as the cause of producer delay only if it was behind in at least
-/// this percentage of the samples in which a producer waited.
+/// The threshold for blaming a disk or a follower for producer delay. It must have been behind in
+/// at least this percentage of the samples that show a waiting producer.
 const REASON_PERCENT_MIN: i64 = 50;
 
-/// The minimum idle time of an open transaction that is reported as blocking consumers.
+/// An open transaction is reported as blocking consumers only if it has been idle for at least this
+/// many milliseconds.
 const SILENT_MS_MIN: i64 = 3_000;
 
 /// The usage percentage at which a quota counts as exhausted.
 const QUOTA_PERCENT_MIN: f64 = 100.0;
 
-/// The input of a topic's diagnosis.
+/// The observations of a topic from which the causes of its delay are diagnosed.
 pub(super) struct TopicEvidence<'a> {
     pub(super) topic: &'a TopicDescription,
     pub(super) samples: &'a Samples,
@@ -62,7 +63,8 @@ fn leaderless(topic: &TopicDescription) -> Option<Cause> {
     })
 }
 
-/// Reports the disks and followers that producers wait for.
+/// Reports the slow disks and lagging followers that delay the acknowledgement of a topic's produce
+/// requests.
 fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     let samples = evidence.samples;
     let looks = samples.profiles().map(|it| i64::from(it.samples)).max().unwrap_or_default();
@@ -266,12 +268,13 @@ pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
     causes
 }
 
-/// Summarizes the write traffic.
+/// Formats a sentence that says how many records were written in the last minute.
 pub(super) fn traffic(history: &Histories) -> String {
     format!("{} written in the last minute", plural(history.last("written"), "record"))
 }
 
-/// Summarizes produce throughput and latency, for when no cause is found.
+/// Formats a summary of produce throughput and latency, which is shown when no cause of delay is
+/// found.
 pub(super) fn writing(samples: &Samples) -> String {
     let writes = samples.clients.iter().filter(|client| client.api == "Produce");
     let (requests, took) = writes.fold((0_u64, 0_u64), |(requests, took), client| {

@@ -12,13 +12,13 @@ use crate::command_error::Failure;
 const RECORDS: i64 = 1_000;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The minimum share of a hot key, in percent.
+/// A record key counts as hot only if at least this percentage of the sampled records have it.
 const PERCENT_MIN: usize = 30;
 
 /// Maximum number of key characters shown.
 const SHOWN_MAX: usize = 60;
 
-/// A key and the percentage of records that have it.
+/// A frequent record key, and the percentage of the sampled records that have it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct HotKey {
     pub(super) key: String,

@@ -16,7 +16,8 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 /// The sparkline width: half an hour per character for a full day.
 const WIDTH: usize = 48;
 
-/// Each metric's name, cross-node aggregation and display unit.
+/// The metrics whose history `keld why` shows. Each entry has the metric's name, how the values of
+/// several nodes are combined, and the display unit.
 const METRICS: [(&str, Merge, &str); 7] = [
     ("written", Merge::Sum, "records per minute"),
     ("lag", Merge::Largest, "records of consumer lag"),
@@ -27,7 +28,7 @@ const METRICS: [(&str, Merge, &str); 7] = [
     ("out_of_sync", Merge::Sum, "under-replicated partitions"),
 ];
 
-/// The merged 24-hour series of each metric.
+/// The time series of each metric over the last 24 hours, merged across nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Histories(pub(super) Vec<MetricSeries>);
 
@@ -58,12 +59,14 @@ impl Histories {
         self.0.iter().find(|day| day.figure == figure)
     }
 
-    /// The time since which a metric has satisfied `condition`.
+    /// Returns the time since which the values of the metric named `figure` have satisfied
+    /// `condition`.
     pub(super) fn since(&self, figure: &str, condition: impl Fn(u64) -> bool) -> Option<i64> {
         self.of(figure)?.since(condition)
     }
 
-    /// A metric's value in the last complete minute, or in the current one if it is the first.
+    /// Returns the value of the metric named `figure` in the last complete minute. If no minute is
+    /// complete yet, returns its value in the current minute.
     pub(super) fn last(&self, figure: &str) -> u64 {
         let values = self.of(figure).map_or(&[][..], |day| &day.values);
         values.iter().rev().nth(1).or(values.last()).copied().unwrap_or_default()
@@ -91,14 +94,14 @@ pub struct MetricHistory {
     #[serde(rename = "figure")]
     metric: String,
     unit: &'static str,
-    /// The time of the first value, in epoch milliseconds.
+    /// The time of the first value in the metric's history, in epoch milliseconds.
     from_ms: i64,
     step_ms: i64,
     values: Vec<u64>,
 }
 
 impl MetricHistory {
-    /// Whether all values are 0.
+    /// Whether every value in the metric's history is 0.
     pub fn is_zero(&self) -> bool {
         self.values.iter().all(|value| *value == 0)
     }

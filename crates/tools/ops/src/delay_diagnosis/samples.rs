@@ -12,18 +12,18 @@ use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition}
 use crate::command_error::Failure;
 use crate::diagnostics;
 
-/// A hot partition has at least this percentage of the writes, and `HOT_TIMES` times the mean of
-/// the others.
+/// A partition counts as hot only if it receives at least this percentage of the written records.
+/// It must also receive `HOT_TIMES` times the mean of the other partitions.
 const MOST_PERCENT: i64 = 50;
 const HOT_TIMES: i64 = 4;
 /// The minimum number of records needed to detect a hot partition.
 const RECORDS_MIN: i64 = 50;
 
-/// The merged samples of all nodes.
+/// The activity that the brokers sampled for a delay diagnosis, merged across all nodes.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Samples {
     pub(super) watched_ms: u64,
-    /// Each partition's samples, with the ID of the leader that took them.
+    /// The sampled activity of each partition, with the broker ID of the leader that sampled it.
     pub(super) partitions: Vec<(i32, PartitionProfile)>,
     pub(super) clients: Vec<ClientProfile>,
     pub(super) quotas: Vec<QuotaProfile>,
@@ -63,7 +63,7 @@ impl Samples {
         }
     }
 
-    /// The partitions' samples, without their leaders.
+    /// Iterates over the sampled activity of each partition, without the broker ID of its leader.
     pub(super) fn profiles(&self) -> impl Iterator<Item = &PartitionProfile> {
         self.partitions.iter().map(|(_, partition)| partition)
     }
@@ -79,7 +79,8 @@ impl Samples {
         self.profiles().map(|partition| partition.written).sum()
     }
 
-    /// The hot partition, if one of several receives most of the records.
+    /// Returns the partition that received most of the sampled records, if the topic's writes are
+    /// that skewed. A single partition never counts as hot.
     pub(super) fn hot(&self) -> Option<&PartitionProfile> {
         let all = self.written();
         let others = i64::try_from(self.partitions.len()).ok()? - 1;

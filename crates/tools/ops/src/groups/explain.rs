@@ -42,20 +42,21 @@ pub struct Diagnosis {
     pub group: String,
     /// The total lag in offsets.
     pub lag: i64,
-    /// The causes, most significant first. Empty if the group is making progress.
+    /// The causes of the group's lag, most significant first. Empty if the group is making
+    /// progress.
     pub findings: Vec<Finding>,
 }
 
-/// A cause of lag and its suggested next step.
+/// A cause of consumer lag, and the suggested next step for the user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     /// A machine-readable name for this cause of consumer lag.
     pub kind: &'static str,
-    /// The cause, in one sentence.
+    /// One sentence that describes this cause of consumer lag.
     pub what: String,
     /// The command that the user should run next to investigate or fix the lag.
     pub next: String,
-    /// The affected partitions.
+    /// The partitions that this cause of consumer lag affects.
     #[serde(serialize_with = "partition_names")]
     pub partitions: Vec<TopicPartition>,
 }
@@ -74,9 +75,9 @@ pub struct OpenTransaction {
     pub start: i64,
     /// The producer ID.
     pub producer: ProducerId,
-    /// The transactional ID, if a coordinator knows it.
+    /// The transactional ID of the open transaction, if a transaction coordinator knows it.
     pub id: Option<TransactionalId>,
-    /// The time of the last write, in epoch milliseconds.
+    /// The time of the open transaction's last write to the partition, in epoch milliseconds.
     pub last_ms: i64,
     /// Whether the transaction is hanging and must be aborted manually.
     pub hangs: bool,
@@ -88,7 +89,8 @@ struct Symptoms {
     group: GroupId,
     before: GroupSample,
     now: GroupSample,
-    /// Unread records under `read_committed` isolation.
+    /// For each partition, whether the group has unread records that a `read_committed` consumer
+    /// can see, and since when.
     unread: BTreeMap<TopicPartition, Unread>,
     open: BTreeMap<TopicPartition, OpenTransaction>,
     pending: Option<PendingOffsets>,
@@ -128,7 +130,7 @@ async fn gather(admin: &Admin, group: GroupId, options: &LagOptions) -> Result<S
     Ok(Symptoms { group, before, now, unread, open, pending, wall_ms })
 }
 
-/// The first open transaction of each partition.
+/// Finds the earliest open transaction in each of the given partitions.
 pub async fn open_transactions(
     admin: &Admin,
     partitions: &[TopicPartition],

@@ -44,7 +44,8 @@ pub async fn described(admin: &Admin, group: &GroupId) -> Result<Described, Fail
     Ok(Err(missing))
 }
 
-/// Maps the error of a broker that does not support the group type to `None`.
+/// Converts a broker's response about a group to `None` if the broker does not support that group
+/// type.
 fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, Failure> {
     match response {
         Err(ClientError::Unsupported { .. }) => Ok(None),
@@ -93,7 +94,8 @@ pub(super) async fn set_offsets(
     Ok(admin.alter_group_offsets(group, &offsets.collect()).await?)
 }
 
-/// Lists the offsets at `spec`. Partitions that report an error are omitted.
+/// Looks up the offset that `spec` selects, such as the earliest or the latest, in each partition.
+/// Partitions that report an error are omitted.
 pub(super) async fn list_offsets(
     admin: &Admin,
     partitions: impl Iterator<Item = TopicPartition>,

@@ -16,13 +16,14 @@ use crate::text::plural;
 /// Maximum number of groups queried concurrently.
 const CONCURRENT_GROUPS_MAX: usize = 8;
 
-/// How lag is measured.
+/// The options for measuring a consumer group's lag.
 #[derive(Clone, Copy, Debug)]
 pub struct LagOptions {
-    /// With `ReadCommitted`, lag ends at the last stable offset.
+    /// The isolation level for measuring lag. With `ReadCommitted`, lag is measured up to the last
+    /// stable offset instead of the high watermark.
     pub isolation: IsolationLevel,
-    /// The longest time to wait for new commits between the two offset samples from which the lag
-    /// trend is computed.
+    /// The maximum time between the two offset samples from which the lag trend is computed. The
+    /// second sample is taken earlier if the group commits.
     pub watch: Duration,
 }
 
@@ -31,14 +32,15 @@ impl LagOptions {
     /// auto-commit every 5 s by default.
     pub const DEFAULT_WATCH_SECONDS: u32 = 6;
 
-    /// Measures up to the high watermark, and waits at most `seconds` for commits.
+    /// Creates options that measure lag up to the high watermark, and that wait at most `seconds`
+    /// for new offset commits to compute its trend.
     pub fn over(seconds: u32) -> Self {
         let watch = Duration::from_secs(seconds.into());
         Self { isolation: IsolationLevel::ReadUncommitted, watch }
     }
 }
 
-/// A group's lag and rates, computed from two samples.
+/// A group's lag and its consume and produce rates, computed from two samples of its offsets.
 struct Measurement {
     now: GroupSample,
     partition_rates: BTreeMap<TopicPartition, Rates>,
@@ -47,7 +49,8 @@ struct Measurement {
 }
 
 impl Measurement {
-    /// Samples the groups, waits for commits and samples them again.
+    /// Measures the lag of groups: samples their offsets, waits for new offset commits, and samples
+    /// the offsets again.
     async fn take(
         admin: &Admin,
         groups: &[GroupId],
@@ -81,7 +84,7 @@ impl Measurement {
         })
     }
 
-    /// The maximum time lag over all partitions.
+    /// Returns the age in seconds of the group's oldest unread record, over all partitions.
     fn longest_behind_s(&self) -> Option<i64> {
         self.now.partitions.keys().filter_map(|partition| self.behind_s(partition)).max()
     }
@@ -93,7 +96,7 @@ impl Measurement {
     }
 }
 
-/// A group in a list.
+/// One group's entry in a list of consumer groups.
 #[derive(Clone, Debug, Serialize)]
 pub struct GroupListing {
     group: String,
@@ -157,13 +160,14 @@ pub struct GroupLag {
     coordinator: Option<i32>,
     /// The number of members.
     pub members: usize,
-    /// The total lag in offsets.
+    /// The group's lag in offsets, summed over its partitions.
     pub lag: i64,
     /// The age of the oldest unread record, in seconds.
     pub behind_s: Option<i64>,
-    /// How the lag changes, such as `grows by 10/s`.
+    /// A description of how the group's lag is changing, such as `grows by 10/s`.
     pub trend: Option<String>,
-    /// The partitions that are assigned or have a committed offset.
+    /// The lag in each partition that is assigned to a member of the group or has a committed
+    /// offset.
     pub partitions: Vec<PartitionLag>,
 }
 
@@ -224,16 +228,18 @@ pub struct OffsetLag {
     lag: Option<i64>,
 }
 
-/// A group's lag in offsets, from one sample.
+/// A group's lag in each of its partitions, in offsets, measured once and without a trend.
 #[derive(Clone, Debug)]
 pub struct OffsetLags {
-    /// The partitions that are assigned or have a committed offset.
+    /// The lag in each partition that is assigned to a member of the group or has a committed
+    /// offset.
     pub partitions: Vec<OffsetLag>,
-    /// The reason why `partitions` is empty.
+    /// If the group has no partitions to show lag for, a note for the user that says why.
     pub note: Option<String>,
 }
 
-/// Reads a group's lag without waiting for commits. Fails if the group does not exist.
+/// Measures a group's current lag once, without waiting for new offset commits to compute a trend.
+/// Fails if the group does not exist.
 pub async fn lag(admin: &Admin, group: &GroupId) -> Result<OffsetLags, Failure> {
     let described = described(admin, group).await?;
     let committed = committed(admin, group, &described).await?;
@@ -258,7 +264,8 @@ pub async fn lag(admin: &Admin, group: &GroupId) -> Result<OffsetLags, Failure> 
     Ok(OffsetLags { partitions: offset_lags(&committed, &starts, &ends), note })
 }
 
-/// Computes the lag behind `ends`, from the committed offsets or else from `starts`.
+/// Computes each partition's lag as its end offset in `ends` minus its `committed` offset. For a
+/// partition without a committed offset, its log start offset in `starts` is used instead.
 fn offset_lags(committed: &Offsets, starts: &Offsets, ends: &Offsets) -> Vec<OffsetLag> {
     let partitions: BTreeSet<&TopicPartition> = committed.keys().chain(starts.keys()).collect();
     let lags = partitions.into_iter().map(|partition| {

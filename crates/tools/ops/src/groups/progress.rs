@@ -17,16 +17,19 @@ use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 use super::group_types::{committed, described};
 use crate::command_error::Failure;
 
-/// Timeout for fetching the first unread records.
+/// The timeout for fetching a group's first unread record in each partition, whose timestamp gives
+/// the lag in seconds.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The timeout of each poll, which expires if only aborted or control records remain.
+/// The timeout of each poll for a group's first unread records. It expires if only aborted or
+/// control records remain.
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Interval between samples while waiting for a group to commit.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A group's offsets in one partition. `None` where a value is unavailable.
+/// A group's committed offset in one partition, together with that partition's log offsets. A field
+/// is `None` if its value is unavailable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PartitionOffsets {
     /// The committed offset.
@@ -37,7 +40,7 @@ pub(super) struct PartitionOffsets {
     pub(super) end: Option<i64>,
     /// The last stable offset.
     pub(super) stable: Option<i64>,
-    /// The ID of the assigned member.
+    /// The ID of the group member to which the partition is assigned, if any.
     pub(super) member: Option<String>,
 }
 
@@ -52,9 +55,10 @@ pub(super) struct GroupSample {
 /// Whether a partition has unread records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Unread {
-    /// The timestamp of the first unread record, in epoch milliseconds.
+    /// The group has unread records in the partition. The value is the timestamp of the first one,
+    /// in epoch milliseconds.
     Since(i64),
-    /// No unread record is visible at this isolation level.
+    /// The partition has no unread record that is visible at the requested isolation level.
     Nothing,
 }
 
@@ -79,7 +83,8 @@ impl PartitionOffsets {
 }
 
 impl GroupSample {
-    /// Takes a sample. Includes assigned partitions that have no committed offset.
+    /// Reads the current members and offsets of `group`. Partitions that are assigned but have no
+    /// committed offset are included.
     pub(super) async fn take(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
         let description = described(admin, group).await?;
         let mut partitions: BTreeMap<TopicPartition, PartitionOffsets> = BTreeMap::new();
@@ -182,7 +187,8 @@ impl GroupSample {
         Ok(unread)
     }
 
-    /// Whether every partition has either a new commit since `before` or no lag.
+    /// Whether the group has made progress since the earlier sample `before`. That is so if every
+    /// partition has a new committed offset or no lag.
     fn has_moved_since(&self, before: &Self, isolation: IsolationLevel) -> bool {
         self.partitions.iter().all(|(partition, offsets)| {
             let earlier = before.partitions.get(partition).and_then(|offsets| offsets.committed);
@@ -191,8 +197,8 @@ impl GroupSample {
     }
 }
 
-/// Resamples the groups until all have advanced or `longest` elapses. Consumers commit only every
-/// few seconds.
+/// Samples the groups' offsets repeatedly until every group has made progress or the time `longest`
+/// has passed. Waiting is necessary because consumers commit only every few seconds.
 pub(super) async fn resample(
     admin: &Admin,
     groups: &BTreeMap<GroupId, GroupSample>,
@@ -257,13 +263,14 @@ impl Rates {
         }
     }
 
-    /// Converts a count to a rate per second.
+    /// Converts a number of records, counted between two offset samples, to records per second.
     pub(super) fn per_second(self, count: i64) -> i64 {
         let ms = i64::try_from(self.over.as_millis()).unwrap_or(i64::MAX).max(1);
         count.saturating_mul(1000) / ms
     }
 
-    /// Describes the lag trend. `None` if there is no lag or no time has passed.
+    /// Describes how the consumer lag changed between two offset samples. Returns `None` if there
+    /// is no lag or no time has passed.
     pub(super) fn trend(self) -> Option<String> {
         let Self { read, written, lag, over } = self;
         Some(match written - read {
@@ -280,7 +287,8 @@ impl Rates {
     }
 }
 
-/// Computes the rates of each of a group's partitions.
+/// Computes how many records were consumed and produced in each of a group's partitions between two
+/// offset samples.
 pub(super) fn partition_rates(
     before: &GroupSample,
     now: &GroupSample,

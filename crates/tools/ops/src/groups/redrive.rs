@@ -32,34 +32,37 @@ use pending_batch::Intent;
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
 /// The prefix of the headers that describe a dead-letter record's origin.
 const ORIGIN_PREFIX: &str = "__dlq.errors.";
-/// The timeout for fetching a record from its source topic.
+/// The timeout for fetching the original of a dead-letter record from its source topic.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The session timeout of the consumer group that tracks a redrive, and so the time for which a
-/// killed redrive blocks the next one. Brokers allow no less by default.
+/// The session timeout of the consumer group that tracks which dead-letter records have been
+/// republished. A `redrive` command that is killed blocks the next one for this long. By default,
+/// brokers allow no shorter timeout.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
-/// How long a redrive waits before checking again, during a group rebalance or while a concurrent
-/// redrive owns the remaining partitions.
+/// How long the `redrive` command, which republishes dead-letter records, waits when it has no
+/// partition to work on. That happens during a group rebalance, or while another run owns the
+/// remaining partitions.
 const IDLE_WAIT: Duration = Duration::from_millis(200);
 /// The maximum number of dead-letter records republished between two offset commits.
 const BATCH_RECORDS: usize = 500;
 /// The maximum number of bytes per fetch during a redrive of dead-letter records.
 const READ_BYTES: i32 = 1 << 20;
 
-/// The number of records republished to one topic.
+/// The number of dead-letter records that were republished to one topic.
 #[derive(Clone, Debug, Serialize)]
 pub struct RedrivenTopic {
     /// The original topic to which the dead-letter records were republished.
     pub topic: String,
-    /// The number of records.
+    /// The number of dead-letter records that were republished to the topic.
     pub records: u64,
 }
 
-/// The result of a redrive.
+/// The result of a redrive, which republishes a share group's dead-letter records to their original
+/// topics.
 #[derive(Clone, Debug)]
 pub struct RedriveReport {
     /// The dead-letter topic that was read.
     pub dead_letter_topic: TopicName,
-    /// The topics that received records.
+    /// The topics to which dead-letter records were republished, with the record count of each.
     pub topics: Vec<RedrivenTopic>,
     /// A warning about the records that could not be republished, if there were any.
     pub warning: Option<String>,
@@ -124,7 +127,8 @@ pub async fn redrive(admin: &Admin, group: &str) -> Result<RedriveReport, Failur
     Ok(RedriveReport { dead_letter_topic: topic, topics: topics.collect(), warning })
 }
 
-/// The state of one `redrive` command.
+/// The state of one run of the `redrive` command, which republishes a share group's dead-letter
+/// records.
 struct Redrive<'a> {
     group: &'a str,
     client: &'a Client,
@@ -135,8 +139,8 @@ struct Redrive<'a> {
     producer: Producer,
     /// The timestamp given to the previous batch of republished records. No two batches share one.
     last_timestamp: i64,
-    /// Position and content hash of the records handled so far. A leader change can write a
-    /// dead-letter record twice.
+    /// The original partition, original offset and content hash of each dead-letter record handled
+    /// so far. It detects duplicates, because a leader change can write a dead-letter record twice.
     seen: BTreeSet<(TopicPartition, Offset, u64)>,
     sent: BTreeMap<TopicName, u64>,
     /// The number of original records that could not be republished because their source topics no
@@ -144,17 +148,19 @@ struct Redrive<'a> {
     gone: u64,
 }
 
-/// The unfinished part of one dead-letter partition.
+/// The part of one dead-letter partition whose records have not been republished yet.
 struct Backlog {
     partition: TopicPartition,
     from: Offset,
     end: Offset,
-    /// The batch that an earlier run did not finish.
+    /// The batch of dead-letter records that an earlier run began to republish but did not finish,
+    /// if any.
     interrupted: Option<Intent>,
 }
 
 impl Redrive<'_> {
-    /// Returns once every record before `ends` has been handled, by this run or a concurrent one.
+    /// Republishes the records of the dead-letter `topic` up to the offsets `ends`. Returns once
+    /// all of them have been handled, whether by this run or by a concurrent one.
     async fn drain(&mut self, topic: &TopicName, ends: &Ends) -> Outcome {
         if self.backlogs(ends).await?.is_empty() {
             return Ok(());
@@ -194,9 +200,10 @@ impl Redrive<'_> {
         Ok(member)
     }
 
-    /// Republishes the dead-letter records of the partitions assigned to `member`, which only holds
-    /// partitions and commits offsets. A rebalance waits for its next poll, so partitions change
-    /// hands between batches. Returns false if the broker refuses the session timeout.
+    /// Republishes the dead-letter records of the partitions assigned to the group consumer
+    /// `member`. That consumer reads no records: it only holds the assignment and commits offsets.
+    /// A rebalance waits for its next poll, so partitions are reassigned only between batches.
+    /// Returns `false` if the broker refuses the session timeout.
     async fn drain_as(&mut self, member: &mut Consumer, ends: &Ends) -> Result<bool, Failure> {
         loop {
             let assigned = member.assignment();
@@ -283,7 +290,9 @@ impl Redrive<'_> {
         Ok(member.commit_offsets(&commit(until, String::new())).await?)
     }
 
-    /// The next batch and the offset after it. An interrupted batch is read with its former bounds.
+    /// Reads the next batch of dead-letter records to republish, and returns it with the offset
+    /// that follows it. A batch that an earlier run left unfinished is read with the same bounds as
+    /// then.
     async fn read_batch(
         &self,
         backlog: &Backlog,
@@ -346,7 +355,8 @@ async fn ends(
     found.into_iter().map(|(partition, result)| Ok((partition, result?.offset))).collect()
 }
 
-/// The original of a dead-letter record: its copy if it has one, else read from the source topic.
+/// Returns the original record that a dead-letter record refers to. It uses the copy in the
+/// dead-letter record if there is one, and fetches from the source topic if there is not.
 async fn original(
     sources: &mut Consumer,
     admin: &Admin,

@@ -11,19 +11,20 @@ use crate::start_positions::{Start, within};
 use crate::text::shell_quote;
 use crate::time_spec::duration_ms;
 
-/// The note that accompanies a plan that was not applied.
+/// The note shown to the user when an offset reset was only previewed and not executed.
 pub const RESET_PREVIEW_NOTE: &str = "nothing was changed; add --execute to set these offsets";
 
-/// Selects the offsets to reset.
+/// A request to reset a group's committed offsets.
 #[derive(Clone, Debug)]
 pub struct ResetRequest {
     /// The ID of the group whose offsets are reset.
     pub group: GroupId,
-    /// The topics. Empty selects every partition that has a committed offset.
+    /// The topics whose offsets are reset. An empty list selects every partition in which the group
+    /// has a committed offset.
     pub topics: Vec<TopicName>,
-    /// The partition indexes. Empty selects all.
+    /// The indexes of the partitions whose offsets are reset. An empty list selects all partitions.
     pub partitions: Vec<i32>,
-    /// The new position, in the syntax of [`target`].
+    /// The position to reset the offsets to, such as `earliest`, `-10` or `2h`. See [`target`].
     pub to: String,
 }
 
@@ -36,7 +37,7 @@ pub struct OffsetChange {
     to: i64,
 }
 
-/// New offsets that have not been committed yet.
+/// The computed new offsets for a group's offset reset, which have not been committed yet.
 #[derive(Debug)]
 pub struct ResetPlan {
     group: GroupId,
@@ -46,7 +47,7 @@ pub struct ResetPlan {
 }
 
 impl ResetPlan {
-    /// The change in each partition.
+    /// Returns the group's old and new offset in each partition.
     pub fn changes(&self) -> Vec<OffsetChange> {
         let changes = self.new.iter().map(|(partition, offset)| OffsetChange {
             topic: partition.topic.to_string(),
@@ -76,7 +77,7 @@ impl ResetPlan {
     }
 }
 
-/// Computes the new offsets. Changes nothing.
+/// Computes the offsets to which a group would be reset, without committing them.
 pub async fn plan_reset(admin: &Admin, request: &ResetRequest) -> Result<ResetPlan, Failure> {
     let ResetRequest { group, topics, partitions: indexes, to } = request;
     let described = described(admin, group).await?;
@@ -151,9 +152,10 @@ pub async fn target(
 /// The target of an offset reset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Target {
-    /// A position in the syntax of `keld consume -o`.
+    /// Resets the offsets to a position that is given as for `keld consume -o`, such as the log
+    /// start or an absolute offset.
     Position(Start),
-    /// Resets to the time this many milliseconds before now.
+    /// Resets the offsets to the point in time that lies this many milliseconds in the past.
     Ago(i64),
 }
 

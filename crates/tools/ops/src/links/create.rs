@@ -21,30 +21,34 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout of requests to the cluster link's source cluster.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A link to create. Name lists are comma-separated, and `*` matches any characters.
+/// The definition of a cluster link to create, which mirrors topics from another cluster. Its lists
+/// of names are comma-separated, and `*` in a name matches any characters.
 #[derive(Clone, Debug)]
 pub struct NewLink {
     /// The name of the cluster link to create.
     pub link: String,
-    /// The source's bootstrap servers. Overrides `source_properties`.
+    /// The bootstrap servers of the cluster to mirror from. They override the address in
+    /// `source_properties`.
     pub from: Option<String>,
-    /// Client properties for the source. Only the address and the TLS and SASL settings are used.
+    /// The Kafka client properties for connecting to the cluster to mirror from. Only the address
+    /// and the TLS and SASL settings are used.
     pub source_properties: Properties,
-    /// The topics to mirror.
+    /// The comma-separated name patterns of the topics to mirror.
     pub topics: String,
-    /// The topics to exclude.
+    /// The comma-separated name patterns of the topics to exclude from mirroring.
     pub exclude: String,
-    /// The groups whose offsets are copied.
+    /// The comma-separated name patterns of the consumer groups whose offsets the cluster link
+    /// copies.
     pub groups: String,
-    /// The principals whose ACLs are copied.
+    /// The comma-separated name patterns of the principals whose ACLs the cluster link copies.
     pub acls: String,
     /// The prefix added to a source topic's name to form the name of its mirror topic.
     pub prefix: String,
-    /// The replication factor of the mirrors, if not the cluster's default.
+    /// The replication factor of the mirror topics. `None` uses the cluster's default.
     pub replication_factor: Option<i16>,
-    /// Whether to create the link without contacting the source first.
+    /// Whether to create the cluster link without first contacting its source cluster.
     pub skip_source_check: bool,
-    /// Whether to validate the link and change nothing.
+    /// Whether to only validate the cluster link, without creating it.
     pub dry_run: bool,
 }
 
@@ -56,22 +60,24 @@ pub struct PlannedMirror {
     mirror: String,
 }
 
-/// The result of creating a link.
+/// The result of creating a cluster link.
 #[derive(Clone, Debug)]
 pub struct CreatedLink {
-    /// The selected topics. Empty if the source was not contacted.
+    /// The source topics that the new cluster link mirrors. Empty if the source cluster was not
+    /// contacted.
     pub mirrors: Vec<PlannedMirror>,
-    /// Problems that the brokers reported while starting the link.
+    /// The problems that the brokers reported while starting the new cluster link.
     pub warnings: Vec<String>,
 }
 
-/// The source's cluster id and the selected topics with their partition counts.
+/// The ID of a cluster link's source cluster, and the topics selected for mirroring with their
+/// partition counts.
 struct SourceSummary {
     cluster_id: String,
     topics: Vec<(TopicName, usize)>,
 }
 
-/// Creates a link and waits for its first mirrors.
+/// Creates a cluster link, and waits for its first mirror topics to appear.
 pub async fn create(admin: &Admin, create: &NewLink) -> Result<CreatedLink, Failure> {
     let env = admin.client().env();
     let source = source_settings(create)?;
@@ -159,8 +165,8 @@ async fn wait_for_mirrors(
     }
 }
 
-/// The settings that the brokers use to connect to the source. PEM files are embedded, because the
-/// brokers cannot read this machine's files.
+/// Builds the settings with which the brokers connect to a cluster link's source cluster. The
+/// contents of PEM files are embedded, because the brokers cannot read this machine's files.
 fn source_settings(create: &NewLink) -> Result<Properties, Failure> {
     let mut settings = Properties::new();
     for (name, value) in create.source_properties.iter() {

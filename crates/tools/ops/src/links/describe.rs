@@ -13,7 +13,7 @@ use crate::command_error::Failure;
 /// Mirror topics that became writable within this time of each other count as one failover.
 const SAME_FAILOVER: Duration = Duration::from_secs(60);
 
-/// A link in a list.
+/// One entry in a list of cluster links.
 #[derive(Clone, Debug, Serialize)]
 pub struct LinkSummary {
     link: String,
@@ -26,7 +26,7 @@ pub struct LinkSummary {
     problem: String,
 }
 
-/// Lists all links.
+/// Lists all cluster links.
 pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
     let mut summaries = Vec::new();
     let links = query::links(admin).await?;
@@ -52,8 +52,8 @@ pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
     Ok(summaries)
 }
 
-/// Returns one reason why a cluster link is not mirroring everything, although the link as a whole
-/// has not failed.
+/// Returns the first problem that keeps a cluster link from mirroring some of its data, although
+/// the link as a whole is still working.
 fn first_problem(status: &LinkStatus) -> Option<String> {
     let topics = status.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);
     let topics = topics.map(|(name, it)| format!("{name}: {}", it.message));
@@ -67,7 +67,7 @@ fn is_stalled(partition: &PartitionReport) -> bool {
     partition.confirmation_age.is_none() && !partition.problem.is_empty()
 }
 
-/// A link's state and lag, by topic and partition.
+/// A cluster link's state and mirroring lag, by topic and partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct LinkDetails {
     /// The name of the cluster link.
@@ -75,7 +75,7 @@ pub struct LinkDetails {
     state: String,
     #[serde(rename = "what")]
     problem: String,
-    /// The source's bootstrap servers.
+    /// The bootstrap servers of the cluster that the link mirrors from.
     pub source: String,
     source_cluster_id: String,
     behind_records: Option<i64>,
@@ -88,7 +88,7 @@ pub struct LinkDetails {
     pub topics: Vec<MirrorSummary>,
     failovers: Vec<TopicFailover>,
     partitions: Vec<MirrorPartition>,
-    /// The link's topic patterns.
+    /// The name patterns that select the topics that the cluster link mirrors.
     #[serde(skip)]
     pub topic_patterns: String,
     /// The link's status, merged from the reports of all brokers. The other details of the link are
@@ -97,7 +97,7 @@ pub struct LinkDetails {
     pub status: LinkStatus,
 }
 
-/// The state and lag of one topic of a link.
+/// The state and mirroring lag of one topic of a cluster link.
 #[derive(Clone, Debug, Serialize)]
 pub struct MirrorSummary {
     topic: String,
@@ -136,7 +136,7 @@ struct MirrorPartition {
     problem: String,
 }
 
-/// Describes a link.
+/// Describes the state and mirroring lag of the cluster link `name`.
 pub async fn describe(admin: &Admin, name: &str) -> Result<LinkDetails, Failure> {
     let mut options = query::link(admin, name).await?;
     let status = query::status(admin, name, &query::mirrors(admin).await?).await?;
@@ -180,7 +180,8 @@ pub async fn describe(admin: &Admin, name: &str) -> Result<LinkDetails, Failure>
 }
 
 impl LinkDetails {
-    /// The age of the last failover, and the longest downtime of its topics.
+    /// Returns how long ago the cluster link's most recent failover happened, and the longest
+    /// downtime among the topics that failed over then. `None` if there has been no failover.
     pub fn last_failover(&self) -> Option<(Duration, Duration)> {
         let age = self.status.failovers.values().map(|it| it.age).min()?;
         let of_last = self.status.failovers.values().filter(|it| it.age - age < SAME_FAILOVER);
@@ -188,7 +189,8 @@ impl LinkDetails {
     }
 }
 
-/// Summarizes each mirror, and each topic that could not become one.
+/// Summarizes each mirror topic of a cluster link, and each selected source topic that could not be
+/// mirrored.
 fn topics(status: &LinkStatus) -> Vec<MirrorSummary> {
     let mut summaries = Vec::new();
     let names: BTreeSet<&String> =

@@ -24,13 +24,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 const REPLACE: &str = "to replace the topic with a mirror of the source's, delete it here";
 
-/// Local topics that were checked and can become mirrors.
+/// The plan for a failback: local topics that have been checked and can be turned into mirrors of a
+/// cluster link's source topics.
 #[derive(Clone, Debug)]
 pub struct FailbackPlan {
     link: String,
     topics: BTreeSet<TopicName>,
-    /// A warning for each topic that is forced to become a mirror although it could not be compared
-    /// with the source cluster's.
+    /// A warning for each local topic that could not be compared with the source cluster's topic,
+    /// and that the user forces to become a mirror anyway.
     pub warnings: Vec<String>,
 }
 
@@ -39,13 +40,14 @@ impl FailbackPlan {
         self.topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ")
     }
 
-    /// Describes the change, for a confirmation or a dry run.
+    /// Describes which local topics the failback would turn into mirrors, for a confirmation prompt
+    /// or a dry run.
     pub fn action(&self) -> String {
         let (names, link) = (self.names(), &self.link);
         format!("mirror {names} from {link} and truncate records that the source lacks")
     }
 
-    /// Turns the topics into mirrors.
+    /// Turns the planned local topics into mirror topics of the cluster link.
     pub async fn apply(&self, admin: &Admin) -> Result<Done, Failure> {
         let (names, link, topics) = (self.names(), &self.link, &self.topics);
         // Without a source id, the link adopts the source's topic and raises the leader epochs.
@@ -62,8 +64,9 @@ impl FailbackPlan {
     }
 }
 
-/// Checks that `topics` share a history with the source. If `topics` is empty, checks every local
-/// topic that the source also has. With `force`, accepts topics that cannot be compared now.
+/// Plans to turn local `topics` into mirrors, after checking that their logs share a history with
+/// the topics on the cluster link's source cluster. If `topics` is empty, checks every local topic
+/// that the source also has. With `force`, also accepts topics that cannot be compared now.
 pub async fn plan_failback(
     admin: &Admin,
     link: &str,

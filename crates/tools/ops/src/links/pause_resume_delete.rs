@@ -22,7 +22,7 @@ pub(super) async fn alter(admin: &Admin, changes: &Changes) -> Outcome {
     Ok(())
 }
 
-/// Pauses or resumes a link.
+/// Pauses or resumes the mirroring of a cluster link.
 pub async fn set_paused(
     admin: &Admin,
     link: &str,
@@ -38,7 +38,7 @@ pub async fn set_paused(
     Ok(done(dry_run, if is_paused { "paused" } else { "resumed" }, link))
 }
 
-/// Deletes a link. Fails if it still has mirrors.
+/// Deletes a cluster link. Fails if it still has mirror topics.
 pub async fn delete(admin: &Admin, link: &str, dry_run: bool) -> Result<Done, Failure> {
     let options = query::link(admin, link).await?;
     let mirrors = query::mirrors(admin).await?;

@@ -19,22 +19,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const MESSAGE_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// The time after which an unchanged progress message is repeated.
 const MESSAGE_INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// The maximum number of obstacles to a promotion that one progress message names. The rest are
-/// only counted.
+/// The maximum number of reasons that one progress message lists for why mirror topics cannot be
+/// promoted yet. Further reasons are only counted.
 const BLOCKERS_MAX: usize = 5;
 
-/// Selects mirrors of a link.
+/// Selects the mirror topics of a cluster link that a promotion or failover makes writable.
 #[derive(Clone, Debug)]
 pub struct MirrorSelection {
     /// The name of the cluster link whose mirror topics are selected.
     pub link: String,
-    /// The mirror topics. Empty selects all.
+    /// The mirror topics to make writable. An empty list selects all mirror topics of the cluster
+    /// link.
     pub topics: Vec<TopicName>,
     /// Whether to report what would happen and change nothing.
     pub dry_run: bool,
 }
 
-/// A topic that became writable, and the data that it may lack.
+/// A former mirror topic that became writable, and the source data that it may lack.
 #[derive(Clone, Debug, Serialize)]
 pub struct PromotedTopic {
     topic: String,
@@ -42,16 +43,17 @@ pub struct PromotedTopic {
     missing_s: Option<f64>,
 }
 
-/// The result of a promotion or failover.
+/// The result of making mirror topics writable, by promotion or failover.
 #[derive(Clone, Debug)]
 pub struct Promoted {
-    /// The topics that became writable.
+    /// The former mirror topics that became writable.
     pub topics: Vec<PromotedTopic>,
-    /// Warnings about the link and about data that may be missing.
+    /// Warnings about the cluster link, and about source data that the promoted topics may lack.
     pub warnings: Vec<String>,
 }
 
-/// Checks that the named topics are mirrors of the link, and returns them with all mirrors.
+/// Checks that the topics named in `target` are mirror topics of its cluster link. Returns those
+/// names, and all mirror topics of the cluster.
 async fn named_mirrors(
     admin: &Admin,
     target: &MirrorSelection,
@@ -72,7 +74,7 @@ async fn named_mirrors(
     Ok((named.iter().map(ToString::to_string).collect(), mirrors))
 }
 
-/// Makes mirrors writable at once, even if records are missing.
+/// Makes mirror topics writable at once, even if they still lack records from the source cluster.
 pub async fn failover(admin: &Admin, target: &MirrorSelection) -> Result<Promoted, Failure> {
     let (named, mirrors) = named_mirrors(admin, target).await?;
     let status = query::status(admin, &target.link, &mirrors).await?;
@@ -92,7 +94,8 @@ pub async fn failover(admin: &Admin, target: &MirrorSelection) -> Result<Promote
     Ok(promoted)
 }
 
-/// Waits until the source confirms that nothing is missing, then makes the mirrors writable.
+/// Makes mirror topics writable without data loss: first waits until the source cluster confirms
+/// that they lack nothing.
 ///
 /// `progress` receives a line for each thing that the promotion waits for. If `timeout` elapses or
 /// `interrupted` completes first, this fails and changes nothing.
@@ -135,8 +138,8 @@ struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
-    /// Polls the link's status until nothing blocks the promotion of its mirrors, and reports each
-    /// obstacle meanwhile. Returns the status that shows the mirrors to be complete.
+    /// Polls a cluster link's status until its mirror topics are complete and can be promoted.
+    /// While waiting, reports what blocks the promotion. Returns the final status.
     async fn until_complete(
         &self,
         promotion: &mut Promotion,
@@ -184,7 +187,8 @@ fn summary(blockers: &[Blocker]) -> Vec<String> {
     lines
 }
 
-/// Removes the mirror options from `topics`, and reports what each may lack according to `status`.
+/// Makes the mirror `topics` writable by removing their mirroring configs. Reports the source data
+/// that each may lack, according to the cluster link's `status`.
 async fn make_writable(
     admin: &Admin,
     target: &MirrorSelection,

@@ -16,7 +16,8 @@ use crate::text::shell_quote;
 /// failover.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The cluster-wide broker defaults, which hold the options of links.
+/// Returns the config resource for the cluster-wide broker defaults, in which the options of
+/// cluster links are stored.
 pub(super) fn all_brokers() -> ConfigResource {
     ConfigResource::new(ConfigResourceType::Broker, "")
 }
@@ -25,7 +26,7 @@ pub(super) fn topic_resource(name: &str) -> ConfigResource {
     ConfigResource::new(ConfigResourceType::Topic, name)
 }
 
-/// All links with their options. The values of secrets are empty.
+/// Reads all cluster links with their options. The values of secret options are empty.
 pub(super) async fn links(
     admin: &Admin,
 ) -> Result<BTreeMap<String, BTreeMap<String, String>>, Failure> {
@@ -35,7 +36,7 @@ pub(super) async fn links(
     Ok(links_of(&options.collect()))
 }
 
-/// The options of one link.
+/// Reads the options of the cluster link `name`.
 pub(super) async fn link(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, Failure> {
     let mut links = links(admin).await?;
     links.remove(name).ok_or_else(|| {
@@ -43,7 +44,7 @@ pub(super) async fn link(admin: &Admin, name: &str) -> Result<BTreeMap<String, S
     })
 }
 
-/// A hint that points to a link's status.
+/// Formats a hint that tells the user how to view the status of the cluster link `link`.
 pub(super) fn describe_hint(link: &str) -> String {
     format!("see `keld link describe {}`", shell_quote(link))
 }
@@ -70,7 +71,7 @@ pub(super) fn partition_count(admin: &Admin, topic: &TopicName) -> Option<i32> {
 /// A broker's response, or the reason why it sent none.
 pub(super) type BrokerResponse = Result<Option<LinkResponse>, String>;
 
-/// Sends the query to every broker.
+/// Sends a query about cluster links to every broker.
 pub(super) async fn query_brokers(
     admin: &Admin,
     query: &LinkQuery,
@@ -97,7 +98,8 @@ pub(super) async fn query_brokers(
     join_all(requests).await.into_iter().collect()
 }
 
-/// The status of `link`. It covers `mirrors`, and any others that the brokers know.
+/// Queries the brokers for the status of the cluster link `link`. The status covers the link's
+/// topics in `mirrors`, and any further topics that the brokers report.
 pub(super) async fn status(
     admin: &Admin,
     link: &str,

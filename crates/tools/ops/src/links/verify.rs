@@ -21,38 +21,44 @@ use crate::text::plural;
 
 /// The maximum number of partitions compared concurrently.
 const READERS_MAX: usize = 4;
-/// The maximum number of records held in memory while the batch boundaries of a mirror and its
-/// source differ.
+/// The maximum number of records held in memory while a mirror topic is compared with its source.
+/// Records are buffered wherever the two logs have different batch boundaries.
 const BUFFERED_RECORDS_MAX: usize = 1_000_000;
-/// The number of offsets that one log digest covers. If the digests of a mirror and its source
-/// differ, even by one byte, that whole range is read and compared.
+/// The number of offsets per checksum (digest) when a mirror topic is compared with its source. If
+/// the two digests of a range differ, even through a single byte, the whole range is read and
+/// compared.
 const DIGEST_RANGE: i64 = 16_384;
 
-/// Selects the mirrors to verify, and says how to reach their source.
+/// A request to compare mirror topics with their source topics, with the settings for connecting to
+/// the source cluster.
 #[derive(Clone, Debug)]
 pub struct VerifyRequest {
     /// The name of the cluster link whose mirror topics are verified.
     pub link: String,
-    /// The mirror topics. Empty selects all.
+    /// The mirror topics to compare with their source. An empty list selects all mirror topics of
+    /// the cluster link.
     pub topics: Vec<TopicName>,
-    /// The source's bootstrap servers. Overrides `source_properties` and the link's own.
+    /// The bootstrap servers of the source cluster. They override the address in
+    /// `source_properties` and the one stored with the cluster link.
     pub from: Option<String>,
-    /// Client properties for the source.
+    /// The Kafka client properties for connecting to the cluster link's source cluster.
     pub source_properties: Properties,
 }
 
-/// The result of a verification.
+/// The result of comparing mirror topics with their source topics.
 #[derive(Debug)]
 pub struct Verification {
-    /// The result for each partition.
+    /// The result of comparing each mirror partition with its source partition.
     pub partitions: Vec<PartitionComparison>,
-    /// A warning for each mirror partition that starts after its source.
+    /// A warning for each mirror partition whose log starts at a later offset than that of its
+    /// source partition.
     pub warnings: Vec<String>,
-    /// The error, if records or partition counts differ.
+    /// The error to report if the mirror topics differ from their source topics in records or
+    /// partition counts.
     pub failure: Option<Failure>,
 }
 
-/// The result for one partition.
+/// The result of comparing one mirror partition with its source partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct PartitionComparison {
     topic: String,
@@ -61,13 +67,14 @@ pub struct PartitionComparison {
     /// The offset of the first record that differs between the mirror and its source, or that only
     /// one of them has.
     differs_at: Option<i64>,
-    /// Offsets that the source still retains and the mirror has deleted.
+    /// The number of offsets at the start of the log that the source partition still retains but
+    /// its mirror has deleted.
     missing_at_start: i64,
-    /// Offsets that are not mirrored yet.
+    /// The number of offsets at the end of the source partition that have not been mirrored yet.
     missing_at_end: i64,
 }
 
-/// Compares mirrors with their source.
+/// Compares the records of mirror topics with those of their topics on the source cluster.
 pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification, Failure> {
     let env = own.client().env();
     let options = query::link(own, &verify.link).await?;
@@ -144,7 +151,8 @@ async fn is_compacted(admin: &Admin, name: &TopicName) -> Result<bool, Failure> 
     Ok(value.is_some_and(|policy| policy.contains("compact")))
 }
 
-/// One cluster's copy of a partition.
+/// One of the two logs that a mirror verification compares: either the source partition or its
+/// mirror.
 struct Side {
     log: SharedLog,
     next: Offset,
@@ -152,7 +160,7 @@ struct Side {
     batches: VecDeque<RecordBatch>,
 }
 
-/// The reason why a comparison ends early.
+/// The reason why the comparison of a mirror partition with its source ended early.
 enum Interruption {
     /// The batch at this offset is corrupt.
     Unreadable(Offset),
@@ -181,7 +189,7 @@ impl Side {
     }
 }
 
-/// A partition and its mirror.
+/// A partition on a cluster link's source cluster and its local mirror, which are to be compared.
 struct Pair {
     source: Admin,
     own: Admin,
@@ -256,7 +264,8 @@ impl Pair {
     }
 }
 
-/// The digest of a log between two offsets, from its leader; `None` if that broker offers none.
+/// Asks the leader of `partition` for a digest (checksum) of its log between the offsets `start`
+/// and `end`. Returns `None` if that broker does not provide digests.
 async fn digest(
     admin: &Admin,
     partition: &TopicPartition,

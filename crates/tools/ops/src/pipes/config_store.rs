@@ -9,10 +9,10 @@ use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, Refu
 
 use crate::command_error::Failure;
 
-/// The error of a rejected or failed pipe change.
+/// The error when a change to a pipe (built-in connector) is rejected or fails.
 pub type PipeRefusal = Refused<ClientError>;
 
-/// The pipes of one cluster.
+/// A client that reads and changes the pipes (built-in connectors) of one cluster.
 #[derive(Clone, Debug)]
 pub struct Pipes {
     env: Env,
@@ -20,34 +20,37 @@ pub struct Pipes {
 }
 
 impl Pipes {
-    /// Opens the pipes of the cluster that `client` connects to. Sends no request.
+    /// Creates a handle to the pipes (built-in connectors) of the cluster that `client` connects
+    /// to. Sends no request.
     pub fn open(env: &Env, client: Client) -> Self {
         Self { env: env.clone(), client }
     }
 
-    /// Opens the pipes of the cluster that `admin` connects to.
+    /// Creates a handle to the pipes (built-in connectors) of the cluster that `admin` connects to.
     pub fn of(admin: &Admin) -> Self {
         Self::open(admin.client().env(), admin.client().clone())
     }
 
-    /// The available source and sink types.
+    /// Returns the available types of source and sink connectors.
     pub fn kinds(&self) -> ConnectorTypes {
         KINDS
     }
 
-    /// Returns the pipe definitions and their status.
+    /// Reads the definitions and the status of the cluster's pipes (built-in connectors).
     pub async fn state(&self) -> Result<State, ClientError> {
         let mut store = PipeStore::new(&self.client);
         store.catch_up(Duration::ZERO).await?;
         Ok(store.state().clone())
     }
 
-    /// Applies a change. Returns `false` if it had no effect.
+    /// Applies a change to the definitions of the cluster's pipes (built-in connectors). Returns
+    /// `false` if it had no effect.
     pub async fn change(&self, change: Change) -> Result<bool, PipeRefusal> {
         PipeStore::new(&self.client).change(&change, KINDS).await
     }
 
-    /// Parses sample input with a pipe's source, at the time `now_ns` in nanoseconds.
+    /// Parses the sample input `bytes` into items, as the source connector of `pipe` would.
+    /// `now_ns` is the current time in nanoseconds.
     pub fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
         keld_connect::sample(pipe, bytes, now_ns)
     }
@@ -57,8 +60,8 @@ impl Pipes {
         keld_connect::latest(&self.client, pipe).await
     }
 
-    /// Runs pipes in this process, as the host `name`, until `end` completes. Returns their final
-    /// status.
+    /// Runs the cluster's pipes (built-in connectors) in this process until `end` completes, and
+    /// returns their final status. `name` identifies this process as their host.
     pub async fn run(
         &self,
         pipes: Vec<Pipe>,

@@ -9,20 +9,21 @@ use serde::Serialize;
 use super::config_store::Pipes;
 use crate::command_error::Failure;
 
-/// The problem of a pipe that no node has started.
+/// The problem description shown for a pipe (built-in connector) that no node has started.
 const NOT_RUNNING: &str = "no node is running it";
 
-/// The hint for a pipe that no node is running.
+/// The hint shown to the user for a pipe (built-in connector) that no node is running.
 pub const NOT_RUNNING_HINT: &str = "hint: no node has started the pipe yet; set keld.pipes.enable=true \
      on a broker, or run it locally with `keld pipe run`";
 
-/// A pipe's status on each node.
+/// Returns the status that each node reports for the pipe (built-in connector) named `pipe`.
 pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
     let own = state.statuses.iter().filter(|((name, _), _)| name == pipe);
     own.map(|((_, node), status)| (&**node, status)).collect()
 }
 
-/// Returns the pipe state without the statuses of nodes that have left the cluster.
+/// Reads the definitions and status of all pipes (built-in connectors), leaving out the status of
+/// nodes that have left the cluster.
 async fn live_state(pipes: &Pipes, admin: &Admin) -> Result<State, Failure> {
     let mut state = pipes.state().await?;
     let brokers = admin.describe_cluster(false).await?.brokers;
@@ -38,7 +39,8 @@ fn sum<'a>(statuses: impl IntoIterator<Item = &'a Status>) -> Counts {
     all
 }
 
-/// A pipe's overall state and the reason for any problem.
+/// Returns the overall state of the pipe (built-in connector) `name`, such as `running`, and a
+/// description of its problem, if any.
 fn overall_state(state: &State, name: &str) -> (&'static str, String) {
     let statuses = statuses(state, name);
     let first = |state: &str| statuses.iter().find(|(_, status)| status.state == state);
@@ -62,7 +64,7 @@ fn overall_state(state: &State, name: &str) -> (&'static str, String) {
     ("waiting", problem)
 }
 
-/// A pipe's source and destination.
+/// Describes where a pipe (built-in connector) reads from and where it writes to.
 fn endpoints(pipe: &Pipe) -> (String, String) {
     match &pipe.way {
         // This source writes each table to its own topic.
@@ -75,7 +77,8 @@ fn endpoints(pipe: &Pipe) -> (String, String) {
     }
 }
 
-/// A pipe's state and its event counts, summed over nodes and classes.
+/// The state of a pipe (built-in connector) and its event counts, summed over all nodes and event
+/// classes.
 #[derive(Clone, Debug, Serialize)]
 pub struct PipeSummary {
     pipe: String,
@@ -90,7 +93,7 @@ pub struct PipeSummary {
     problem: String,
 }
 
-/// Lists all pipes.
+/// Lists all pipes (built-in connectors) of the cluster.
 pub async fn list(admin: &Admin) -> Result<Vec<PipeSummary>, Failure> {
     let pipes = Pipes::of(admin);
     let state = live_state(&pipes, admin).await?;
@@ -105,7 +108,8 @@ pub async fn list(admin: &Admin) -> Result<Vec<PipeSummary>, Failure> {
     Ok(summaries.collect())
 }
 
-/// The event counts of one pipe, node and class.
+/// The number of events that one pipe (built-in connector) has handled on one node, for one
+/// criticality class.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClassCounts {
     pipe: String,
@@ -118,7 +122,8 @@ pub struct ClassCounts {
     errors: u64,
 }
 
-/// Event counts by pipe, node and class.
+/// Returns the event counts of all pipes (built-in connectors), by pipe, node and criticality
+/// class.
 pub fn counts(state: &State) -> Vec<ClassCounts> {
     let counts = state.statuses.iter().flat_map(|((pipe, node), status)| {
         status.counts.iter().map(|(class, counts)| ClassCounts {
@@ -135,46 +140,50 @@ pub fn counts(state: &State) -> Vec<ClassCounts> {
     counts.collect()
 }
 
-/// A pipe's status on one node.
+/// The status of a pipe (built-in connector) on one node.
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeStatus {
-    /// The node ID.
+    /// The ID of the node that reported this status.
     pub node: String,
-    /// The state, such as `running` or `failed`.
+    /// The state of the pipe (built-in connector) on this node, such as `running` or `failed`.
     pub state: String,
     reason: String,
     /// The time of the last state change, in epoch milliseconds.
     #[serde(rename = "since")]
     pub since_ms: i64,
-    /// The number of restarts after a failure.
+    /// How many times the pipe (built-in connector) has been restarted on this node after a
+    /// failure.
     pub restarts: u32,
-    /// The addresses that the source listens on.
+    /// The network addresses on which the pipe's source connector listens on this node.
     #[serde(rename = "at")]
     pub addresses: Vec<String>,
 }
 
-/// A pipe's settings and its status on each node.
+/// The settings of a pipe (built-in connector), and its status on each node.
 #[derive(Clone, Debug, Serialize)]
 pub struct PipeDetails {
-    /// The pipe name.
+    /// The name of the pipe (built-in connector).
     pub pipe: String,
-    /// `running`, `paused`, `failed` or `waiting`.
+    /// The overall state of the pipe (built-in connector): `running`, `paused`, `failed` or
+    /// `waiting`.
     pub state: &'static str,
-    /// The current problem. Empty if there is none.
+    /// A description of the current problem of the pipe (built-in connector). Empty if there is
+    /// none.
     #[serde(rename = "what_is_wrong")]
     pub problem: String,
-    /// The settings, with secrets hidden.
+    /// The settings of the pipe (built-in connector), with secrets hidden.
     pub settings: BTreeMap<String, String>,
     /// The dead-letter topic.
     pub errors_topic: String,
-    /// The status on each node.
+    /// The status of the pipe (built-in connector) on each node.
     pub nodes: Vec<NodeStatus>,
     /// The pipe's event counts, by node and event class.
     pub counts: Vec<ClassCounts>,
-    /// The source and the destination.
+    /// Descriptions of where the pipe (built-in connector) reads from and where it writes to.
     #[serde(skip)]
     pub endpoints: (String, String),
-    /// [`NOT_RUNNING_HINT`] if no node has started the pipe.
+    /// A hint for the user, [`NOT_RUNNING_HINT`], if no node has started the pipe (built-in
+    /// connector).
     #[serde(skip)]
     pub hint: Option<&'static str>,
 }
@@ -183,7 +192,8 @@ pub struct PipeDetails {
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]
 pub struct ConnectorDoc {
-    /// The setting that selects the type, and its description.
+    /// The heading of a connector type's documentation: the setting that selects the type, and the
+    /// type's description.
     #[serde(skip)]
     pub title: String,
     /// The documentation of each setting that the source or sink type accepts.
@@ -199,16 +209,20 @@ pub struct SettingDoc {
     description: &'static str,
 }
 
-/// The result of [`explain`].
+/// The result of [`explain`]: either the details of a pipe (built-in connector) or the
+/// documentation of connector types.
 #[derive(Clone, Debug)]
 pub enum Explanation {
-    /// The name belongs to a pipe, whose details this holds.
+    /// The name that the user asked about is that of a pipe (built-in connector). Holds the pipe's
+    /// details.
     Pipe(Box<PipeDetails>),
-    /// The name belongs to a source type, a sink type or both, whose documentation this holds.
+    /// The name that the user asked about is that of a source connector type, a sink connector
+    /// type, or both. Holds the documentation of each.
     Connectors(Vec<ConnectorDoc>),
 }
 
-/// Describes the pipe `name`, or else the source and sink types of that name.
+/// Describes the pipe (built-in connector) called `name`. If there is no such pipe, returns the
+/// documentation of the source and sink connector types of that name.
 pub async fn explain(admin: &Admin, name: &str) -> Result<Explanation, Failure> {
     let pipes = Pipes::of(admin);
     let kinds = pipes.kinds();

@@ -6,7 +6,8 @@ use keld_pipes::{Classes, Item, LookupTables, Pipe, PipeDirection};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// The path of one item through a pipe.
+/// A preview of what a pipe (built-in connector) does with one input item: the result of each
+/// transform, and the destination.
 #[derive(Clone, Debug, Serialize)]
 pub struct Trace {
     /// The input, followed by the output of each transform.
@@ -23,7 +24,7 @@ pub struct TraceStep {
     /// The transform that produced this step. Empty for the first step, which shows the unchanged
     /// input.
     pub step: String,
-    /// The item after the transform.
+    /// The previewed item as text, after this step's transform has been applied.
     #[serde(rename = "value", serialize_with = "json_or_string")]
     pub text: String,
 }
@@ -35,7 +36,8 @@ fn json_or_string<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::
     }
 }
 
-/// Passes one item through the pipe's transforms. `latest` has the lookup tables.
+/// Previews a pipe (built-in connector) by passing one item through its transforms and recording
+/// each result. `latest` holds the lookup tables that the transforms use.
 pub fn trace(pipe: &Pipe, classes: &Classes, latest: &LookupTables, mut item: Item) -> Trace {
     let mut steps = vec![TraceStep { step: String::new(), text: item.text().into_owned() }];
     let mut destination = BTreeMap::new();

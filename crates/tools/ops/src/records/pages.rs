@@ -24,10 +24,12 @@ use crate::time_spec::{self, TimeSpec};
 /// The number of partitions scanned concurrently, each on its own connection.
 const CONNECTIONS: usize = 4;
 
-/// Fetch size in bytes without a filter. A page needs only a few records per partition.
+/// The fetch size in bytes for browsing records without a search filter. One page of results needs
+/// only a few records per partition.
 const PAGE_FETCH_BYTES: i32 = 256 * 1024;
 
-/// Fetch size in bytes with a filter. A larger response would delay the broker's other clients.
+/// The fetch size in bytes for a record search with a filter. A larger response would delay the
+/// broker's other clients.
 const SEARCH_BYTES: i32 = 1 << 20;
 
 /// The approximate maximum size in bytes of a window, the range of a partition that is scanned in
@@ -47,11 +49,12 @@ const SAMPLED: i64 = 5;
 #[derive(Debug)]
 struct PartitionScan {
     name: TopicPartition,
-    /// The offsets not scanned yet.
+    /// The partition's offsets that the record search has not scanned yet.
     left: Range<i64>,
     /// The number of offsets to scan in the partition's next step.
     length: i64,
-    /// Matches not returned yet, in offset order.
+    /// The partition's records that match the search but have not been returned to the caller yet,
+    /// in offset order.
     found: VecDeque<ConsumerRecord>,
 }
 
@@ -61,21 +64,22 @@ impl PartitionScan {
     }
 }
 
-/// The records and bytes scanned.
+/// The numbers of records and bytes that a record search has scanned.
 #[derive(Clone, Copy, Debug, Default)]
 struct ScanTotals {
     records: u64,
     bytes: u64,
 }
 
-/// The connections and filters shared by all partitions.
+/// The broker connections and record filters that the scans of all partitions in one record search
+/// share.
 #[derive(Debug)]
 struct Source {
     connections: Vec<Client>,
     is_backwards: bool,
-    /// The filter applied to raw records.
+    /// The search filter that is applied to records as they are stored, without schema decoding.
     search: Arc<Search>,
-    /// The filter applied to schema-decoded records.
+    /// The search filter that is applied to records after they have been decoded with their schema.
     in_text: Option<Arc<Search>>,
     is_search: bool,
     count: usize,
@@ -181,21 +185,22 @@ fn next_window_length(window: &Range<i64>, bytes: u64) -> i64 {
     length.saturating_mul(GROWTH).min(most).max(1)
 }
 
-/// A page of records.
+/// Reads one page of the records that match a query, chunk by chunk.
 #[derive(Debug)]
 pub struct Records {
     source: Source,
     parts: Vec<PartitionScan>,
-    /// Partitions without a leader.
+    /// The partitions that are left out of the results because they have no leader.
     missing: Vec<TopicPartition>,
-    /// The number of records that still fit on the page.
+    /// The number of records that can still be returned before the current page of results is full.
     remaining: usize,
     scanned: ScanTotals,
     all: u64,
 }
 
 impl Records {
-    /// Resolves the page's start offsets.
+    /// Prepares to read one page of the records that match `query`, by resolving the start offset
+    /// in each partition.
     pub async fn open(client: &Client, query: &RecordQuery) -> Result<Self, Failure> {
         let search = Search::new(&query.patterns, query.ignore_case, &query.conditions)?;
         let admin = Admin::new(client.clone());
@@ -259,8 +264,8 @@ impl Records {
         self.missing.iter().map(ToString::to_string)
     }
 
-    /// Returns the next records with the scan progress, or `None` at the end of the page. The
-    /// records may be empty.
+    /// Returns the next chunk of matching records with the scan's progress, or `None` once the page
+    /// of results is complete. A chunk may have no records.
     pub async fn next(&mut self) -> Result<Option<RecordChunk>, Failure> {
         let is_through = |part: &PartitionScan| part.left.is_empty() && part.found.is_empty();
         if self.remaining == 0 || self.parts.iter().all(is_through) {
@@ -288,7 +293,9 @@ impl Records {
         }))
     }
 
-    /// Takes the records that can be returned now, newest or oldest first.
+    /// Removes and returns the buffered matching records that can be added to the page of results
+    /// now. They come newest first when scanning backwards, and oldest first when scanning
+    /// forwards.
     fn take(&mut self) -> Vec<ConsumerRecord> {
         let mut taken = Vec::new();
         while self.remaining > 0 {
@@ -313,7 +320,8 @@ impl Records {
         taken
     }
 
-    /// The cursor for the next page, or `None` if nothing is left.
+    /// Returns the cursor from which the next page of query results continues, or `None` if no
+    /// records are left.
     fn place(&self) -> Option<String> {
         let is_backwards = self.source.is_backwards;
         let positions = |part: &PartitionScan| match is_backwards {
@@ -326,7 +334,7 @@ impl Records {
     }
 }
 
-/// The encoding of a sample of keys and values.
+/// Whether a sample of a topic's keys and values is encoded with Schema Registry schemas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Encoding {
     /// No sampled key or value starts with a schema ID.
@@ -338,7 +346,8 @@ pub enum Encoding {
     Undecodable(String),
 }
 
-/// Determines the encoding of a topic's newest records.
+/// Samples a topic's newest records to determine whether they are encoded with Schema Registry
+/// schemas.
 pub async fn sample_encoding(client: &Client, topic: &str) -> Result<Encoding, Failure> {
     let query = RecordQuery {
         topic: topic.to_owned(),
@@ -350,7 +359,8 @@ pub async fn sample_encoding(client: &Client, topic: &str) -> Result<Encoding, F
     page.source.sample_encoding(&page.parts).await
 }
 
-/// Parses a position in the syntax of `-o`, or a time in the syntax of `--since`.
+/// Parses the position at which to start reading: an offset as for `keld consume -o`, or a time as
+/// for `keld consume --since`.
 fn start(client: &Client, text: &str) -> Result<Start, Failure> {
     if let Ok(start) = Start::parse(text) {
         return Ok(start);

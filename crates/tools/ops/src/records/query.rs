@@ -11,49 +11,54 @@ use tokio::sync::Mutex;
 use crate::json_record::{self, Binary};
 use crate::schemas::{Schemas, ValueFormat};
 
-/// A record query.
+/// A query that browses or searches the records of one topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecordQuery {
     /// The name of the topic to read records from.
     pub topic: String,
-    /// One partition, or `None` for all.
+    /// The index of the partition to read, or `None` to read all partitions.
     pub partition: Option<i32>,
-    /// `newest`, or a start position in the syntax of `keld consume -o` or `--since`.
+    /// Where to start reading the topic: `newest`, or a position in the syntax of `keld consume -o`
+    /// or `--since`.
     pub from: String,
-    /// The cursor from the previous page.
+    /// The pagination cursor that came with the previous page of results. The query continues from
+    /// there.
     pub after: Option<String>,
-    /// Regular expressions that must all match.
+    /// Regular expressions that a record must all match to be returned.
     pub patterns: Vec<String>,
-    /// Conditions that must all be true.
+    /// Filter conditions, as for `keld consume --where`, that a record must all satisfy to be
+    /// returned.
     pub conditions: Vec<String>,
     /// Whether patterns match case-insensitively.
     pub ignore_case: bool,
     /// Maximum number of records per page.
     pub count: usize,
-    /// Whether to skip schema decoding.
+    /// Whether to return keys and values as they are stored, without decoding them with their
+    /// Schema Registry schema.
     pub is_raw: bool,
     /// Keys, values and header values are truncated to this many bytes.
     pub bytes_max: usize,
 }
 
-/// A chunk of a page's records, with the scan progress.
+/// One part of the results of a record query, with the progress of the scan.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct RecordChunk {
     /// The records in the format of `keld consume -J`, with optional extra fields. `value_schema`
     /// is the schema ID, `value_problem` a decoding error, and `value_bytes` the original length of
     /// a truncated value. Keys have the same fields, and a truncated header has `value_bytes`.
     pub records: Vec<Value>,
-    /// The number of records scanned.
+    /// The number of records that the query has scanned so far, whether or not they matched.
     pub looked: u64,
-    /// The number of bytes scanned.
+    /// The number of bytes that the query has scanned so far.
     pub bytes: u64,
     /// The number of offsets left to scan.
     pub left: u64,
     /// The total number of offsets to scan.
     pub all: u64,
-    /// The number of records omitted because too many arrived at once.
+    /// The number of new records that were left out while following a topic, because too many
+    /// arrived at once.
     pub skipped: u64,
-    /// The cursor for the next page.
+    /// The pagination cursor from which a later query can continue.
     pub next: Option<String>,
 }
 
@@ -80,7 +85,8 @@ pub(super) struct RecordRenderer {
 #[derive(Debug)]
 struct SchemaCache {
     schemas: Schemas,
-    /// Unregistered schema IDs, cached so that each is looked up only once.
+    /// The schema IDs that turned out not to be in the Schema Registry. They are cached so that
+    /// each is looked up only once.
     missing: BTreeSet<i32>,
 }
 
@@ -92,7 +98,8 @@ impl RecordRenderer {
         Self { schemas: schemas.map(known), bytes_max: query.bytes_max }
     }
 
-    /// Returns the data's schema ID with the decoded text or an error. `None` if there is no ID.
+    /// Decodes a key or value with the schema whose ID it starts with. Returns that ID with the
+    /// decoded text or an error, or `None` if the data has no schema ID.
     pub(super) async fn read(&self, data: Option<&Bytes>) -> Option<(i32, Result<String, String>)> {
         let (schemas, data) = (self.schemas.as_ref()?, data?);
         let id = Schemas::id_of(data)?;
@@ -109,7 +116,8 @@ impl RecordRenderer {
         Some((id, text))
     }
 
-    /// The record with its key and value decoded where possible.
+    /// Returns a copy of `record` whose key and value are decoded with their Schema Registry
+    /// schemas, where possible.
     pub(super) async fn decoded(&self, record: &ConsumerRecord) -> ConsumerRecord {
         let mut decoded = record.clone();
         for data in [&mut decoded.key, &mut decoded.value] {
@@ -150,7 +158,8 @@ impl RecordRenderer {
         shown
     }
 
-    /// Truncates data that is too long at a UTF-8 boundary and returns its original length.
+    /// Truncates a key or value that exceeds the display limit, at a UTF-8 character boundary.
+    /// Returns its original length if it was truncated.
     fn cut(&self, data: &mut Option<Bytes>) -> Option<usize> {
         let bytes = data.as_mut().filter(|bytes| bytes.len() > self.bytes_max)?;
         let length = bytes.len();

@@ -13,13 +13,14 @@ use crate::command_error::Failure;
 use crate::search::Search;
 use crate::start_positions::{decode_cursor, encode_cursor, partitions};
 
-/// The time for which arriving records are batched.
+/// How long a live tail of a topic collects arriving records before it returns them together.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// If no record arrives for this long, the live tail returns an empty chunk.
+/// If no record arrives for this long while following a topic, an empty result is returned.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Maximum number of records per chunk. Older ones are skipped.
+/// The maximum number of records that a live tail of a topic returns at once. If more arrive, the
+/// older ones are skipped.
 const SHOWN_MAX: usize = 100;
 
 /// A live stream of a topic's new records.
@@ -29,13 +30,15 @@ pub struct Tail {
     client: Client,
     search: Option<Search>,
     renderer: RecordRenderer,
-    /// The number of records received. `bytes` is their size.
+    /// The number of records received since the live tail of the topic started. The field `bytes`
+    /// holds their total size.
     looked: u64,
     bytes: u64,
 }
 
 impl Tail {
-    /// Starts at the cursor in `query`, or else at the end of each partition.
+    /// Starts following a topic's new records, from the pagination cursor in `query` or else from
+    /// the end of each partition.
     pub async fn open(client: &Client, query: &RecordQuery) -> Result<Self, Failure> {
         let search = Search::new(&query.patterns, query.ignore_case, &query.conditions)?;
         let topic = topic_name(&query.topic)?;

@@ -10,7 +10,8 @@ use crate::command_error::Failure;
 use crate::json_record;
 use crate::schemas::{Schemas, ValueFormat};
 
-/// The parts of a record to encode from JSON with their subject's latest schema.
+/// Selects whether a record's key and value are encoded from JSON with the latest schema of their
+/// Schema Registry subject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SchemaEncoding {
     /// Whether to encode the key with the latest schema of the subject `TOPIC-key`.

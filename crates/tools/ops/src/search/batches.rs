@@ -8,7 +8,7 @@ use keld_types::TopicPartition;
 
 use super::Search;
 
-/// The result of scanning batches.
+/// The result of scanning record batches for records that match a search filter.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScanResult {
     /// The matching records.

@@ -15,11 +15,13 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 use super::{ScanResult, Search};
 use crate::command_error::Failure;
 
-/// Maximum responses per partition being scanned or queued. Each is at most 8 MiB.
+/// The maximum number of fetch responses per partition that a record search is scanning or has
+/// queued. Each is at most 8 MiB.
 const AHEAD_MAX: usize = 2;
 
-/// How many fetches are sent without the record filter after a broker has ignored it. A busy broker
-/// delays each filtered fetch before it declines to filter.
+/// How many fetches a search sends without its record filter after a broker has ignored the filter.
+/// Sending it every time would be slow, because a busy broker delays each filtered fetch before it
+/// declines to filter.
 const UNTOLD: u32 = 32;
 
 /// The scan result of one fetch response.
@@ -27,13 +29,15 @@ const UNTOLD: u32 = 32;
 pub struct ScannedFetch {
     /// The partition whose fetched records were scanned.
     pub partition: TopicPartition,
-    /// The offset after the scanned range.
+    /// The offset that follows the scanned records, where the next fetch starts.
     pub next: i64,
-    /// The matches and totals.
+    /// The records in the fetch response that match the search, and the numbers of records and
+    /// bytes scanned.
     pub result: ScanResult,
 }
 
-/// Streams a partition's scan results in offset order.
+/// Scans an offset range of a partition for matching records, and returns the results as a stream
+/// in offset order.
 pub fn scan_range(
     env: &Env,
     log: SharedLog,

@@ -7,20 +7,20 @@ use serde::Serialize;
 
 use crate::text::plural;
 
-/// The severity of a finding.
+/// The severity of a finding of the security audit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// An unauthenticated client has broad access.
+    /// A security finding in which an unauthenticated client has broad access.
     Critical,
-    /// Access is broader than it should be.
+    /// A security finding in which clients have broader access than they should.
     Warning,
     /// An informational finding, which does not make the cluster count as insecure.
     Note,
 }
 
 impl Level {
-    /// The level in lower case.
+    /// Returns the name of this severity level in lower case.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Critical => "critical",
@@ -30,14 +30,15 @@ impl Level {
     }
 }
 
-/// An exposure: the resource, the exposed audience, the permitted actions and the fix.
+/// A problem that the security audit found: which resource is exposed, to which clients, what they
+/// can do with it, and how to fix it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub struct Finding {
     /// The severity of the security exposure.
     pub level: Level,
     /// A description of the resource that the audit found exposed.
     pub open: String,
-    /// The clients that have access.
+    /// A description of the clients that have access to the exposed resource.
     pub to: String,
     /// The actions that clients can perform on the exposed resource.
     pub may: String,
@@ -192,7 +193,8 @@ fn unauthenticated(
     Some(Finding { level, open: listener.to_string(), to, may: may.to_owned(), remedy })
 }
 
-/// Formats `listener.security.protocol.map` with one listener's protocol changed.
+/// Formats the broker's `listener.security.protocol.map` as it would be if the listener `changed`
+/// used `protocol`, for a suggested fix.
 fn protocols(config: &NodeConfig, changed: &Listener, protocol: &str) -> String {
     let pairs = config.listeners.iter().map(|listener| {
         let own = if listener.name == changed.name { protocol } else { listener.protocol.name() };

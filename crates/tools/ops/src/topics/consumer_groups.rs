@@ -62,7 +62,7 @@ pub fn none_found(topic: &TopicName) -> String {
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) group: GroupListing,
-    /// The number of members assigned partitions of the topic.
+    /// The number of the group's members that have partitions of the topic assigned.
     pub(super) members: usize,
     partitions: usize,
     /// The group's lag on the topic, in offsets. `None` if the brokers do not report it.

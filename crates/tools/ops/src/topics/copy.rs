@@ -25,7 +25,8 @@ type Ends = BTreeMap<TopicPartition, i64>;
 /// The committed offsets for a topic, by group.
 type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
 
-/// Renames a topic that has no active producers or consumers. Committed offsets are translated.
+/// Renames a topic that has no active producers or consumers, by copying its records to a new
+/// topic. The groups' committed offsets are translated to the new topic's offsets.
 pub async fn rename(
     admin: &Admin,
     from: &TopicName,
@@ -76,7 +77,7 @@ pub async fn rename(
     Ok(Done::new(format!("renamed {from} to {to}, with {records} and the offsets of {groups}")))
 }
 
-/// Copies the records up to the current end offsets.
+/// Copies a topic's records to another topic, up to the end offsets that it has now.
 pub async fn copy(
     admin: &Admin,
     from: &TopicName,
@@ -113,8 +114,8 @@ async fn delete(admin: &Admin, name: &TopicName) -> Outcome {
     Ok(())
 }
 
-/// Fetches the groups' offsets. Fails for an active group or a share group, which has more state
-/// than offsets.
+/// Fetches the committed offsets of every group that consumes `topic`. Fails if such a group has
+/// active members. Also fails for a share group, because it has more state than offsets.
 async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
     let mut committed = Committed::new();
     for reader in consumer_groups::find(admin, topic).await? {
@@ -209,7 +210,8 @@ async fn copy_records(
     Ok(Copied { records: writer.records, offsets: offsets.collect() })
 }
 
-/// Translates a partition's offsets to those of its copy, which starts at 0 and has no gaps.
+/// Translates offsets of a partition to the matching offsets in a copy of that partition. The copy
+/// starts at offset 0 and has no gaps.
 #[derive(Debug, Default)]
 struct OffsetTranslator {
     /// The original partition's offsets to translate, each with its offset in the copy once that is
@@ -224,7 +226,8 @@ impl OffsetTranslator {
         Self { wanted: wanted.map(|offset| (offset, None)).collect(), next: 0 }
     }
 
-    /// Translates the wanted offsets that a copied batch covers, and counts its records.
+    /// Processes one copied record batch: translates the requested offsets that fall within it, and
+    /// counts its records.
     fn pass(&mut self, batch: &RecordBatch) -> Outcome {
         let header = batch.header();
         let (base, end) = (header.base_offset.get(), header.next_offset().get());
@@ -252,7 +255,8 @@ impl OffsetTranslator {
         Ok(())
     }
 
-    /// Maps offsets past the last record to the end of the copy.
+    /// Returns the mapping from original offsets to offsets in the copied partition. Offsets past
+    /// the last copied record map to the end of the copy.
     fn finish(self) -> BTreeMap<i64, i64> {
         let cursors = self.wanted.into_iter();
         cursors.map(|(offset, translated)| (offset, translated.unwrap_or(self.next))).collect()

@@ -17,25 +17,28 @@ use crate::text::plural;
 pub struct TrimRequest {
     /// The topic whose oldest records are deleted.
     pub topic: TopicName,
-    /// The partitions to trim. Empty means all.
+    /// The indexes of the partitions whose oldest records are deleted. An empty list selects all
+    /// partitions.
     pub partitions: Vec<i32>,
-    /// The first record to keep, in the syntax of `keld group reset --to`.
+    /// The position of the first record to keep, in the syntax of `keld group reset --to`. All
+    /// earlier records are deleted.
     pub to: String,
 }
 
-/// The effect of a trim on one partition.
+/// The effect on one partition of deleting a topic's oldest records.
 #[derive(Clone, Debug, Serialize)]
 pub struct PartitionTrim {
     topic: String,
     partition: i32,
-    /// The log start offset before the trim.
+    /// The partition's log start offset before its oldest records are deleted.
     first: i64,
-    /// The partition's log start offset after the trim.
+    /// The partition's log start offset after its oldest records are deleted.
     first_then: i64,
     deleted: i64,
 }
 
-/// The resolved offsets of a trim that has not been executed yet.
+/// A plan to delete a topic's oldest records, with the new log start offset of each partition. It
+/// has not been executed yet.
 #[derive(Debug)]
 pub struct TrimPlan {
     offsets: BTreeMap<TopicPartition, Offset>,
@@ -43,10 +46,11 @@ pub struct TrimPlan {
 }
 
 impl TrimPlan {
-    /// The note shown with a plan that is not executed.
+    /// The note shown to the user when a deletion of records was only previewed and not executed.
     pub const PREVIEW_NOTE: &str = "nothing was deleted; add --execute to delete these records";
 
-    /// Resolves the request to an offset in each partition.
+    /// Plans the deletion of a topic's oldest records, by resolving the requested position to an
+    /// offset in each partition.
     pub async fn new(admin: &Admin, request: &TrimRequest) -> Result<Self, Failure> {
         let TrimRequest { topic, partitions: selected, to } = request;
         let mut partitions =
@@ -78,7 +82,7 @@ impl TrimPlan {
         Ok(plan)
     }
 
-    /// The effect on each partition.
+    /// Returns how the planned deletion of records affects each partition.
     pub fn partitions(&self) -> &[PartitionTrim] {
         &self.partitions
     }

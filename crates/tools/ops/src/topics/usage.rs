@@ -18,10 +18,10 @@ use crate::diagnostics;
 /// are computed.
 pub const SAMPLE_SECONDS: u32 = 2;
 
-/// A request to measure topics.
+/// A request to measure the size and growth rate of topics.
 #[derive(Clone, Debug)]
 pub struct UsageRequest {
-    /// The topics. Empty means all.
+    /// The names of the topics to measure. An empty list selects all topics.
     pub names: Vec<TopicName>,
     /// Whether internal topics are included when all topics are measured.
     pub include_internal: bool,
@@ -30,12 +30,12 @@ pub struct UsageRequest {
     pub sample_seconds: u32,
 }
 
-/// The measured topics.
+/// The measured size and growth rate of each requested topic.
 #[derive(Clone, Debug)]
 pub struct UsageReport {
-    /// The topics, largest first.
+    /// The size and growth rate of each measured topic, largest first.
     pub topics: Vec<TopicUsage>,
-    /// Warnings about missing data.
+    /// Warnings about topic size data that could not be obtained.
     pub warnings: Vec<String>,
 }
 
@@ -46,18 +46,21 @@ pub struct TopicUsage {
     pub topic: String,
     /// The number of partitions.
     pub partitions: usize,
-    /// The number of offsets, including any that compaction removed.
+    /// The number of offsets that the topic's partitions span. It approximates the record count,
+    /// because it includes records that compaction has removed.
     pub records: i64,
-    /// The write rate, if it was sampled.
+    /// The rate at which records are written to the topic, per second. `None` if it was not
+    /// sampled.
     pub records_per_s: Option<i64>,
-    /// The size of all replicas, if any broker reports it.
+    /// The total size in bytes of all replicas of the topic. `None` if no broker reports it.
     pub bytes: Option<i64>,
     /// The topic's growth in bytes per second, if it was sampled. It is negative if retention
     /// deleted segments during sampling.
     pub bytes_per_s: Option<i64>,
 }
 
-/// Measures the topics, which takes the sampling time.
+/// Measures the size and growth rate of topics. It waits for `request.sample_seconds` between its
+/// two samples.
 pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageReport, Failure> {
     let sample = || Sample::take(admin, &request.names, request.include_internal);
     let before = sample().await?;
@@ -75,11 +78,12 @@ pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageRepor
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Size {
     partitions: usize,
-    /// The number of offsets, including any that compaction removed.
+    /// The number of offsets that the topic's partitions span. It approximates the record count,
+    /// because it includes records that compaction has removed.
     records: i64,
     /// The sum of the partitions' end offsets.
     written: i64,
-    /// The size of all replicas, or `None` if no broker reports it.
+    /// The total size in bytes of all replicas of the topic. `None` if no broker reports it.
     bytes: Option<i64>,
 }
 
@@ -88,7 +92,7 @@ struct Size {
 struct Sample {
     at: Monotonic,
     topics: BTreeMap<TopicName, Size>,
-    /// Warnings about missing data.
+    /// Warnings about topic size data that could not be obtained.
     warnings: Vec<String>,
 }
 
@@ -175,7 +179,8 @@ impl Sample {
     }
 }
 
-/// Computes the rates between two samples. The largest topic comes first.
+/// Computes each topic's write and growth rates from two samples of topic sizes. The largest topic
+/// comes first.
 fn compare(before: &Sample, now: &Sample) -> Vec<TopicUsage> {
     let seconds = now.at.saturating_sub(before.at).as_secs_f64();
     let rate = |now: i64, before: i64| {

@@ -102,8 +102,8 @@ struct AssignedPartition<'a> {
     partition: i32,
 }
 
-/// The body of a request to commit offsets. Unknown fields are an error, because a misspelled
-/// `offsets` would commit every returned record.
+/// The body of a REST request to commit offsets. Unknown fields are an error. If they were ignored,
+/// a request with a misspelled `offsets` field would commit all records returned so far.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CommitRequest {
@@ -175,7 +175,7 @@ fn requested_partitions(request: &Request) -> Result<Vec<TopicPartition>> {
 }
 
 impl Entry {
-    /// Waits for a request in progress, then closes the instance.
+    /// Closes a REST consumer instance, after waiting for any request that is using it to finish.
     async fn close(self) -> Result<()> {
         let instance = self.instance.lock().await.take();
         instance.ok_or_else(instance_not_found)?.close().await
@@ -183,8 +183,8 @@ impl Entry {
 }
 
 impl Consumers {
-    /// Locks the map of consumer instances after removing the expired ones, which close in the
-    /// background.
+    /// Locks and returns the map of REST consumer instances. Expired instances are removed from it
+    /// first, and are closed in the background.
     fn entries(&self, env: &Env) -> MutexGuard<'_, BTreeMap<InstanceKey, Entry>> {
         let now = env.clock.monotonic();
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -200,7 +200,7 @@ impl Consumers {
         entries
     }
 
-    /// Waits for exclusive access to the instance that the request addresses.
+    /// Waits for exclusive access to the consumer instance that the REST request's path names.
     async fn acquire(&self, request: &Request) -> Result<InstanceGuard> {
         let instance = {
             let env = request.client.env();

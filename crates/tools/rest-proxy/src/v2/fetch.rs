@@ -21,7 +21,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 const BYTES_DEFAULT: usize = 1 << 20;
 const BYTES_MAX: usize = 64 << 20;
 
-/// The `timeout` and `max_bytes` parameters.
+/// The limits on how long a REST fetch waits and how much it returns, from the query parameters
+/// `timeout` and `max_bytes`.
 pub(super) struct PollLimits {
     pub(super) timeout: Duration,
     pub(super) bytes_max: usize,
@@ -38,7 +39,8 @@ pub(super) struct Record {
 }
 
 impl PollLimits {
-    /// Reads the limits from the query. A negative value selects the default.
+    /// Reads the fetch limits `timeout` and `max_bytes` from the request's query string. A negative
+    /// value selects the default.
     pub(super) fn parse(request: &Request, default_timeout: Duration) -> Result<Self> {
         let timeout = request.query_integer("timeout")?.and_then(|ms| u64::try_from(ms).ok());
         let bytes = request.query_integer("max_bytes")?.and_then(|n| usize::try_from(n).ok());
@@ -70,9 +72,11 @@ impl Record {
     }
 }
 
-/// Converts the leading records that fit into `bytes_max`, and at least one.
+/// Converts as many of the leading records for a REST response as fit into `bytes_max`, but at
+/// least one.
 ///
-/// The page ends before a record that cannot be converted, so the error comes with the next request.
+/// The response ends before a record that cannot be converted, so that record's error comes with
+/// the next request.
 pub(super) async fn page(
     records: &[ConsumerRecord],
     format: Format,

@@ -23,8 +23,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// byte.
 const PATTERN_BYTES_MAX: usize = 8 << 10;
 
-/// Maximum size of a compiled pattern, which every consumer may hold. Typical patterns need a few
-/// kilobytes.
+/// The maximum size in bytes of the compiled regular expression of a topic subscription. Every REST
+/// consumer may hold one. Typical patterns need a few kilobytes.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
 /// A Kafka consumer that a client of the v2 REST API has created and drives through HTTP requests.
@@ -35,7 +35,8 @@ pub(super) struct Instance {
     pub(super) format: Format,
     /// How long a poll without the `timeout` parameter waits.
     pub(super) default_timeout: Duration,
-    /// The subscribed topics, or `None` for a pattern.
+    /// The topics that the consumer is subscribed to, or `None` if it is subscribed to a topic
+    /// pattern.
     topics: Option<Vec<TopicName>>,
     buffered: VecDeque<ConsumerRecord>,
 }
@@ -56,7 +57,8 @@ impl Instance {
         &self.consumer
     }
 
-    /// Returns the consumer, positioned at the first records that the client has not received.
+    /// Returns the Kafka consumer after seeking it back to the first records that the HTTP client
+    /// has not received yet. Buffered records are discarded.
     pub(super) fn rewound(&mut self) -> Result<&mut Consumer> {
         // Backwards, so that the last seek of each partition goes to its first buffered record.
         while let Some(record) = self.buffered.pop_back() {
@@ -89,7 +91,8 @@ impl Instance {
         Ok(())
     }
 
-    /// Leaves the group at once. The instance can then subscribe again or be assigned partitions.
+    /// Unsubscribes the consumer and leaves its group at once. It can then subscribe again or be
+    /// assigned partitions.
     pub(super) async fn unsubscribe(&mut self, client: &Client) -> Result<()> {
         let mut fresh = Self::new(client, self.config.clone(), self.format, self.default_timeout)?;
         // An empty assignment makes a poll return no records instead of an error.
@@ -97,7 +100,8 @@ impl Instance {
         std::mem::replace(self, fresh).close().await
     }
 
-    /// Returns the next records. If the future is dropped, they stay buffered.
+    /// Polls for the next records to return to the HTTP client. If the future is dropped, fetched
+    /// records stay buffered for the next poll.
     pub(super) async fn poll(
         &mut self,
         limits: PollLimits,
@@ -121,7 +125,8 @@ impl Instance {
         Ok(self.consumer.commit_offsets(offsets).await?)
     }
 
-    /// Commits the returned records if auto-commit is on, and leaves the group.
+    /// Closes the consumer and leaves its group. If auto-commit is on, first commits the offsets of
+    /// the records returned to the HTTP client.
     pub(super) async fn close(mut self) -> Result<()> {
         self.rewound()?;
         Ok(self.consumer.close(CLOSE_TIMEOUT).await?)

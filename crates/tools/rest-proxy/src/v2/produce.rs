@@ -32,8 +32,8 @@ struct ProduceRequest<'a> {
     _validate_only: Option<IgnoredAny>,
 }
 
-/// A record in a v2 produce request. Unknown fields are an error, because data that is not wrapped
-/// in `value` would become a tombstone.
+/// A record in a v2 REST produce request. Unknown fields are an error. If they were ignored, a
+/// payload that the client forgot to wrap in `value` would be produced as a tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record<'a> {
@@ -62,7 +62,8 @@ struct ProduceResponse {
 struct RecordResult {
     partition: Option<i32>,
     offset: Option<i64>,
-    /// If the record was not produced: 2 if a retry may succeed, and 1 otherwise.
+    /// The error code for a record that was not produced: 2 if a retry may succeed, and 1 if it
+    /// cannot. `None` if the record was produced.
     error_code: Option<u8>,
     error: Option<String>,
 }

@@ -27,13 +27,15 @@ struct AclData {
     permission: String,
 }
 
-/// The body of a batch request, and of the response to a deletion.
+/// A list of ACLs in JSON. It is the body of a request to create several ACLs, and of the response
+/// to a deletion.
 #[derive(Deserialize, Serialize)]
 struct AclList<T> {
     data: Vec<T>,
 }
 
-/// Parses the value of an enum field, in any case.
+/// Parses `text`, the value of the request field `field`, as one of the enum `values`, ignoring
+/// case.
 fn parse<T: Copy + Display>(field: &str, text: &str, values: &[T]) -> Result<T> {
     let value = values.iter().find(|value| value.to_string().eq_ignore_ascii_case(text));
     value.copied().ok_or_else(|| {
@@ -90,7 +92,8 @@ impl AclData {
     }
 }
 
-/// The URL whose filter matches exactly this ACL.
+/// Returns the URL of `acl`: that of the ACL collection, with query parameters that match exactly
+/// this ACL.
 fn location<'a>(request: &'a Request, acl: &Acl) -> Location<'a> {
     let Acl { resource_type, pattern, operation, permission, .. } = acl;
     let [name, principal, host] =

@@ -22,8 +22,8 @@ enum Owner {
     Topic(String),
     #[serde(rename = "broker_id")]
     Broker(i32),
-    /// The cluster-wide defaults of all brokers. The string is the config type in responses, which
-    /// is always `BROKER`.
+    /// The configs are the cluster-wide defaults of all brokers. The string is the config type
+    /// shown in responses, which is always `BROKER`.
     #[serde(rename = "config_type")]
     Cluster(&'static str),
 }
@@ -75,8 +75,8 @@ struct AlterRequest<T> {
     data: Vec<T>,
 }
 
-/// One config change in a request. Unknown fields are an error, because with a misspelled `value`
-/// the entry would reset the config.
+/// One config change in a REST request. Unknown fields are an error. If they were ignored, an entry
+/// with a misspelled `value` field would reset the config.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Alteration {
@@ -185,8 +185,8 @@ impl Owner {
 }
 
 impl Alteration {
-    /// Converts the entry to a config name and operation. An entry with neither `operation` nor
-    /// `value` resets the config.
+    /// Converts this entry of a REST request to a config name and the operation to apply to it. An
+    /// entry with neither `operation` nor `value` resets the config to its default.
     fn into_change(self) -> Result<(String, ConfigOperation)> {
         let operation =
             match (self.operation.map(|name| name.to_uppercase()).as_deref(), self.value) {
@@ -201,7 +201,8 @@ impl Alteration {
     }
 }
 
-/// The config's name in the path. Topic and broker routes name the parameter differently.
+/// Returns the config name from the request's URL path. The routes for topics and for brokers use
+/// different parameter names for it.
 fn config_name(request: &Request) -> &str {
     request.optional_param("name").unwrap_or_else(|| request.param("option"))
 }
@@ -241,7 +242,8 @@ pub(crate) async fn alter(request: &Request) -> Result<Response> {
     apply(request, data.into_iter().map(Alteration::into_change).collect::<Result<_>>()?).await
 }
 
-/// Alters several topics. Each topic succeeds or fails as a whole.
+/// Handles a REST request that alters the configs of several topics. The changes to each topic
+/// succeed or fail together.
 pub(crate) async fn alter_topics(request: &Request) -> Result<Response> {
     let mut changes: BTreeMap<ConfigResource, Vec<_>> = BTreeMap::new();
     for topic in request.json::<AlterRequest<TopicAlterations>>()?.data {

@@ -13,7 +13,9 @@ use crate::format::{Format, decode_base64};
 use crate::json::{Integer, compact};
 use crate::schemas::{SchemaCache, Serializer, invalid_schema};
 
-/// A key or value. Unknown fields are an error: data outside `data` would become a tombstone.
+/// A record's key or value in a v3 REST produce request. Unknown fields are an error. If they were
+/// ignored, a payload that the client put outside the field `data` would be produced as a
+/// tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Data<'a> {
@@ -45,7 +47,8 @@ struct SchemaSummary {
     schema_version: Option<i32>,
 }
 
-/// How the subject is derived if the request does not name it.
+/// The subject name strategy: how the Schema Registry subject is derived if the produce request
+/// does not name one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Strategy {
     Topic,
@@ -114,7 +117,8 @@ impl Selector {
         Ok(Self { part, format, subject: data.subject.clone(), strategy, choice })
     }
 
-    /// Whether the request asks for a schema in any way.
+    /// Whether the produce request has any field that asks for this key or value to be serialized
+    /// with a schema.
     fn requires_schema(&self) -> bool {
         self.format.is_some()
             || self.subject.is_some()
@@ -203,7 +207,8 @@ impl<'a> DataEncoder<'a> {
         resolved
     }
 
-    /// Finds the selected schema. Returns `None` for untyped data whose subject has no schema.
+    /// Looks up or registers the schema that `selector` chooses for a key or value. Returns `None`
+    /// if the request names no data type and the subject has no schema.
     async fn resolve(&self, selector: &Selector) -> Result<Resolved> {
         let (topic, schemas) = (self.topic, self.schemas);
         let without_schema = || {

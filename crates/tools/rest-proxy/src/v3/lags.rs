@@ -67,7 +67,8 @@ impl<'a> Position<'a> {
     }
 }
 
-/// The group's positions in all partitions with a committed offset, or in `only`.
+/// Returns the group's position in each partition that has a committed offset, or just in the
+/// partition `only` if that is given.
 ///
 /// An unknown end offset is an error, because leaving the partition out would understate the lag.
 async fn positions<'a>(

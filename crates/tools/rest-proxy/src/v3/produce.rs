@@ -19,12 +19,13 @@ use crate::json::{Integer, Object, Timestamp};
 use crate::request::Request;
 use crate::{lookup, producer};
 
-/// A record in a v3 produce request. Unknown fields are an error, because data that is not wrapped
-/// in `value` would become a tombstone.
+/// A record in a v3 REST produce request. Unknown fields are an error. If they were ignored, a
+/// payload that the client forgot to wrap in `value` would be produced as a tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record<'a> {
-    /// Identifies an entry of a batch.
+    /// The ID that the client gives this record in a batch produce request. It is declared here
+    /// only so that it is not rejected as an unknown field.
     #[serde(rename = "id")]
     _id: Option<IgnoredAny>,
     partition_id: Option<Integer<i32>>,
@@ -47,7 +48,7 @@ struct RecordHeader<'a> {
     value: Option<&'a RawValue>,
 }
 
-/// A record that was written.
+/// The part of a REST response that describes one successfully produced record.
 #[derive(Serialize)]
 struct Produced<'a> {
     cluster_id: &'a str,
@@ -105,7 +106,8 @@ impl RecordHeader<'_> {
     }
 }
 
-/// Parses and serializes one record. Also returns the summaries of its key and its value.
+/// Parses one record of a produce request and serializes its key and value. Also returns the
+/// descriptions of that key and value for the response.
 async fn encode(
     json: &RawValue,
     topic: &TopicDescription,
@@ -171,7 +173,8 @@ async fn produce<'a>(
     Ok(outcomes.collect())
 }
 
-/// Produces a sequence of concatenated JSON objects, and responds with one line for each.
+/// Handles a produce request whose body is a sequence of concatenated JSON objects, one per record.
+/// Responds with one line for each record.
 pub(crate) async fn records(request: &Request) -> Result<Response> {
     let (mut records, mut syntax_error) = (Vec::new(), None);
     for json in serde_json::Deserializer::from_slice(&request.body).into_iter() {
@@ -202,7 +205,8 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
     Ok(([(header::CONTENT_TYPE, "application/json")], lines.collect::<String>()).into_response())
 }
 
-/// Produces the `entries` of a batch, and reports their outcomes by `id`.
+/// Handles a batch produce request: produces each record in the body's `entries` array, and reports
+/// each outcome under that entry's `id`.
 pub(crate) async fn batch(request: &Request) -> Result<Response> {
     let BatchRequest { entries } = request.json()?;
     let invalid = |message: &str| RestError::new(StatusCode::BAD_REQUEST, 42208, message);

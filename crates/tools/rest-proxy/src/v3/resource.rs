@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use crate::request::{Request, percent_encode};
 
-/// The URL of a resource and its resource name, such as `crn:///kafka=ID/topic=orders`.
+/// The two identifiers of a v3 REST API resource: its URL, and its Confluent resource name, such as
+/// `crn:///kafka=ID/topic=orders`.
 #[derive(Clone, Debug)]
 pub(super) struct Location<'a> {
     cluster_id: &'a str,
@@ -33,7 +34,7 @@ struct Metadata {
     resource_name: Option<String>,
 }
 
-/// A list of resources. It is never paginated.
+/// A list of resources in a v3 REST API response. It is never paginated.
 #[derive(Serialize)]
 pub(super) struct Collection<'a, T> {
     kind: String,
@@ -48,7 +49,7 @@ struct CollectionMetadata {
     next: Option<String>,
 }
 
-/// A link to a related resource.
+/// A hyperlink to a related resource in a v3 REST API response.
 #[derive(Serialize)]
 pub(super) struct Link {
     related: String,
@@ -88,13 +89,15 @@ impl<'a> Location<'a> {
         }
     }
 
-    /// A single resource below this one, such as `lag-summary`.
+    /// Returns the location of the sub-resource `name`, which exists only once below this resource
+    /// and so has no ID. An example is `lag-summary`.
     pub(super) fn singleton(&self, name: &str) -> Self {
         let resource_name = self.resource_name.as_ref().map(|parent| format!("{parent}/{name}"));
         Self { resource_name, ..self.path(name) }
     }
 
-    /// A URL below this one that has no resource name.
+    /// Returns a location whose URL is this one's with `path` appended. It has no Confluent
+    /// resource name of its own.
     pub(super) fn path(&self, path: &str) -> Self {
         let url = format!("{}/{path}", self.url);
         Self { cluster_id: self.cluster_id, url, resource_name: None }
@@ -109,7 +112,7 @@ impl<'a> Location<'a> {
         Resource { kind, metadata, cluster_id: self.cluster_id, fields }
     }
 
-    /// A list of resources of `kind`.
+    /// Builds the v3 REST API response that lists resources of the type `kind`.
     pub(super) fn list<T>(
         self,
         kind: &str,

@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::stdio::Terminal;
 
-/// The width of a cluster's column. A longer cluster name is printed on its own line.
+/// The width in characters of each cluster's column in the benchmark's result table. A longer
+/// cluster name is printed on its own line.
 const COLUMN: usize = 24;
 
-/// The results for one cluster.
+/// The benchmark results for one cluster.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterResult {
     pub(super) cluster: String,

@@ -7,7 +7,8 @@ use keld_ops::text::plural;
 use keld_terminal::output::{OutputFormat, beside};
 use keld_terminal::stdio::Terminal;
 
-/// Maximum partitions listed per finding in text output. JSON output lists all.
+/// The maximum number of partitions that the health check's text output lists for each problem.
+/// JSON output lists all.
 const NAMED_MAX: usize = 5;
 
 pub(super) async fn run(

@@ -20,10 +20,12 @@ const GROWTH: i64 = 8;
 /// first range did not yield enough matches.
 const STRETCH_MIN: i64 = 1_000;
 
-/// Minimum number of buffered records before older ones are discarded.
+/// The minimum number of records that `keld consume --last` buffers before it discards the older
+/// ones.
 const KEPT_MIN: usize = 10_000;
 
-/// A partition's unread offset range and its match count so far.
+/// The progress of `keld consume --last` in one partition: the offset range not read yet, and the
+/// number of matching records so far.
 #[derive(Clone, Copy, Debug)]
 struct Left {
     from: i64,

@@ -12,7 +12,8 @@ use keld_ops::search::{ScannedFetch, scan_range};
 const PARTITIONS_MAX: usize = 4;
 
 impl Reading<'_> {
-    /// Prints the matches between each partition's position and its end.
+    /// Prints the records that match the search filter, from the consumer's position in each
+    /// partition to that partition's end.
     pub(super) async fn scan(&mut self, client: &Client, isolation: IsolationLevel) -> Outcome {
         let Some(search) = self.search.clone() else { return Ok(()) };
         let mut ranges = Vec::new();

@@ -15,7 +15,7 @@ use keld_terminal::stdio::Terminal;
 const USERS: &str = "users";
 const CLIENTS: &str = "clients";
 const IPS: &str = "ips";
-/// Quotas of users and clients.
+/// The names of the quota configs that users and client IDs can have.
 pub const CLIENT_QUOTAS: [&str; 4] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 const IP_QUOTAS: [&str; 1] = ["connection_creation_rate"];
@@ -25,7 +25,8 @@ pub(super) fn is_quota_entity_type(kind: &str) -> bool {
     matches!(kind, USERS | CLIENTS | IPS)
 }
 
-/// An entity type's name in the protocol and in the output.
+/// Returns two names for the `kafka-configs` entity type `kind`: the one in the Kafka protocol, and
+/// the one that the tool prints.
 fn names_of(kind: &str) -> (&'static str, &'static str) {
     match kind {
         USERS => ("user", "user-principal"),
@@ -34,7 +35,8 @@ fn names_of(kind: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// A quota entity: types and names in matching order. An empty name selects the default entity.
+/// The quota entity that `kafka-configs` acts on, as a list of entity types and a parallel list of
+/// names. An empty name selects the default entity.
 pub(super) struct QuotaTarget {
     pub(super) kinds: Vec<String>,
     pub(super) names: Vec<String>,

@@ -5,10 +5,11 @@ use keld_config::Properties;
 
 use keld_ops::command_error::Failure;
 
-/// A deserializer for display.
+/// How the console consumer converts a record's bytes for display. It stands in for a Java
+/// deserializer class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Decoding {
-    /// Raw bytes.
+    /// The record's data is printed as raw bytes, without decoding.
     Bytes,
     Short,
     Integer,
@@ -18,7 +19,7 @@ enum Decoding {
     Boolean,
 }
 
-/// The equivalent of Kafka's `DefaultMessageFormatter`.
+/// Formats records for the console consumer, as Kafka's `DefaultMessageFormatter` does.
 #[derive(Clone, Debug)]
 pub(in crate::scripts) struct Printer {
     is_silent: bool,
@@ -152,7 +153,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     bytes.try_into().ok()
 }
 
-/// Maps a Java deserializer class to its decoding.
+/// Returns the display decoding that corresponds to the Java deserializer `class`.
 fn decoding(class: &str) -> Result<Decoding, Failure> {
     let name = class.rsplit('.').next().unwrap_or(class);
     Ok(match name {

@@ -11,7 +11,7 @@ use keld_ops::command_error::Failure;
 /// The bytes before and after a separator.
 type Parts<'a> = (&'a [u8], &'a [u8]);
 
-/// The equivalent of Kafka's `LineMessageReader`.
+/// Parses the console producer's input lines into records, as Kafka's `LineMessageReader` does.
 #[derive(Clone, Debug)]
 pub(super) struct LineParser {
     topic: TopicName,
@@ -103,7 +103,8 @@ impl LineParser {
         Ok(record)
     }
 
-    /// Splits at a separator if `is_expected`. A missing separator is an error unless
+    /// Splits an input line at the first occurrence of `separator`, or returns `None` if
+    /// `is_expected` is false. A missing separator is an error unless the reader property
     /// `ignore.error` is set.
     fn part<'a>(
         &self,

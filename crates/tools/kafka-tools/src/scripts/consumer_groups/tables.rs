@@ -8,12 +8,12 @@ use keld_types::TopicPartition;
 /// Placeholder for a missing value.
 pub(super) const MISSING: &str = "-";
 
-/// Formats a value, or `MISSING`.
+/// Formats an optional value for a table cell. `None` is shown as `-`.
 pub(super) fn shown<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-/// A row of the offsets table.
+/// One partition's row in the offsets table of `kafka-consumer-groups --describe`.
 pub(super) struct OffsetRow {
     pub(super) group: String,
     pub(super) topic: String,

@@ -9,7 +9,8 @@ use keld_wire::quorum_records::{
 use keld_wire::{Decoder, Message};
 use serde_json::{Value, json};
 
-/// Formats the text that follows a control record's metadata.
+/// Formats the contents of a control record, which `kafka-dump-log` prints after the record's
+/// metadata.
 pub(super) fn describe(record: &Record) -> String {
     let Ok(control) = ControlRecord::from_record(record) else {
         return " controlType: unreadable".to_owned();
@@ -97,7 +98,8 @@ fn voters(value: Bytes) -> Option<String> {
     Some(format!(" KRaftVoters {}", json!({ "version": record.version, "voters": voters })))
 }
 
-/// Reads a message whose first field is its version.
+/// Decodes a control record's `value` as the protocol message `M`. The first field of the value is
+/// the message version.
 fn read<M: Message>(value: Bytes) -> Option<M> {
     let version = i16::from_be_bytes([*value.first()?, *value.get(1)?]);
     let versions = M::VALID_VERSIONS;

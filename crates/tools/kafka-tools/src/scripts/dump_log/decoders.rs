@@ -14,7 +14,7 @@ use keld_ops::command_error::Failure;
 /// The decoder for record keys and values.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum RecordDecoder {
-    /// Primitive keys and values.
+    /// Decodes each record's key and value as a primitive type, such as a string.
     Plain {
         /// The primitive type as which record keys are decoded.
         key: Type,
@@ -33,7 +33,7 @@ pub(super) enum RecordDecoder {
     RemoteLogMetadata,
 }
 
-/// The type of plain keys or values.
+/// The primitive type, such as a string, as which `kafka-dump-log` decodes a record's key or value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Type {
     String,
@@ -41,7 +41,7 @@ pub(super) enum Type {
     Long,
 }
 
-/// A key and a payload as text.
+/// A record's key and value, decoded to text for `kafka-dump-log`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Contents {
     pub(super) key: Option<String>,
@@ -52,7 +52,8 @@ impl RecordDecoder {
     /// The decoder that prints keys and values as strings.
     pub(super) const STRINGS: Self = Self::Plain { key: Type::String, value: Type::String };
 
-    /// The decoder that the options select. If there are several, Kafka's precedence applies.
+    /// Returns the record decoder that the command-line options select. If they select several, the
+    /// one that Kafka's tool prefers is used.
     pub(super) fn of(options: &Options) -> Result<Self, Failure> {
         let decoders = [
             ("offsets-decoder", Self::Offsets),
@@ -203,7 +204,8 @@ fn transaction_state(number: &Value) -> String {
     name.map_or_else(|| number.to_string(), |name| (*name).to_owned())
 }
 
-/// Replaces a member's embedded consumer protocol bytes with their decoded form, if they decode.
+/// Decodes the consumer protocol bytes in `field` of a group member's JSON, and replaces them with
+/// the result. Bytes that cannot be decoded are left as they are.
 fn read_inside(member: &mut Value, field: &str, name: &str) {
     let read = || {
         let bytes = bytes_of_base64(member[field].as_str()?)?;
@@ -216,13 +218,15 @@ fn read_inside(member: &mut Value, field: &str, name: &str) {
     }
 }
 
-/// Splits off the two-byte version that starts keys and values.
+/// Splits the key or value of an internal topic's record into its leading two-byte version and the
+/// remaining bytes.
 fn versioned(bytes: &Bytes) -> Option<(i16, Bytes)> {
     let version = bytes.first_chunk::<2>()?;
     Some((i16::from_be_bytes(*version), bytes.slice(2..)))
 }
 
-/// Decodes a record that uses the metadata record framing.
+/// Decodes a record whose value uses KRaft's metadata record framing. Returns the record type, its
+/// version and its fields as JSON.
 fn framed(record: &Record, shapes: &[Shape]) -> Result<(Shape, i16, Value), String> {
     let mut input = Decoder::new(record.value.clone().unwrap_or_default());
     let frame = read_small_varint(&mut input, "frame version")?;
@@ -278,7 +282,8 @@ fn constant(name: &str) -> String {
     out
 }
 
-/// Applies the validation of Kafka's remote log segment classes.
+/// Validates the offsets and leader epochs in a remote log segment's metadata, as Kafka's Java
+/// classes do.
 fn check_segment(data: &Value) -> Result<(), String> {
     let offset = |name: &str| data[name].as_i64().unwrap_or_default();
     let (start, end) = (offset("startOffset"), offset("endOffset"));

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde_json::Value;
 
-/// Serializes a value on one line.
+/// Serializes a JSON value as a single line of text.
 pub(super) fn text(value: &Value) -> String {
     let mut out = String::new();
     write_value(&mut out, value);

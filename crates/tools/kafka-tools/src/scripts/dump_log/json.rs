@@ -49,7 +49,8 @@ fn log(terminal: &mut Terminal, path: &Path, choice: DumpOptions) -> Outcome {
     Ok(())
 }
 
-/// Dumps an index or snapshot by converting its text lines, which hold only name-value pairs.
+/// Dumps an index or snapshot file as JSON. It converts the lines of the file's text dump, which
+/// hold only name-value pairs.
 fn others(terminal: &mut Terminal, file: &str, choice: DumpOptions) -> Outcome {
     let (mut lines, out, told) = Terminal::buffers("");
     let done = dump(&mut lines, std::iter::once(file), choice);

@@ -72,18 +72,19 @@ fn title(path: &Path) -> Result<String, Failure> {
 /// Upper bound on the preallocated zeros at the end of an active segment (`keld.disk.zeros.ahead`).
 const ZEROS_AHEAD_MAX: u64 = 3 << 20;
 
-/// Reads batches sequentially and stops before an incomplete one.
+/// Reads the record batches of a log segment file in order, and stops before an incomplete batch.
 pub(in crate::scripts) struct BatchReader {
     file: File,
     /// How many bytes of the segment file to read in total.
     pub(super) length: u64,
-    /// The position after the last complete batch.
+    /// The byte position in the segment file after the last complete batch that was read.
     pub(super) position: u64,
-    /// The original header, if the last batch was converted from a legacy message.
+    /// The original message header, if the batch read last was converted from a legacy message
+    /// (format 0 or 1).
     old: Option<LegacyMessage>,
 }
 
-/// A message of format 0 or 1.
+/// The header of a message in Kafka's legacy message format, with magic byte 0 or 1.
 #[derive(Clone, Copy)]
 struct LegacyMessage {
     header: BatchHeader,
@@ -104,7 +105,7 @@ impl BatchReader {
         Ok(())
     }
 
-    /// The next batch with its position.
+    /// Reads the next record batch, and returns it with its byte position in the segment file.
     pub(in crate::scripts) fn next_batch(&mut self) -> Result<Option<(u64, RecordBatch)>, Failure> {
         use std::io::{Seek, SeekFrom};
         let left = self.length.saturating_sub(self.position);

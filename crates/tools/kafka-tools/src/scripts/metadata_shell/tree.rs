@@ -19,7 +19,8 @@ use crate::scripts::KAFKA_VERSION;
 use crate::scripts::configs::format_java_double;
 use keld_ops::arguments::joined;
 
-/// A directory or a text file.
+/// An entry of the virtual file tree in which `kafka-metadata-shell` shows cluster metadata: a
+/// directory or a text file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Node {
     Folder(BTreeMap<String, Node>),
@@ -34,7 +35,8 @@ fn text(text: impl ToString) -> Node {
     Node::Text(text.to_string())
 }
 
-/// Builds the root: the cluster image and this tool's version.
+/// Builds the virtual file tree of `kafka-metadata-shell`. It contains the cluster's metadata and
+/// the tool's version.
 pub(super) fn tree(image: &ClusterImage) -> Node {
     let local = dir([("version", text(KAFKA_VERSION)), ("commitId", text("unknown"))]);
     dir([("local", local), ("image", of_image(image))])
@@ -238,7 +240,8 @@ fn token_text(token: &DelegationTokenRecord) -> String {
     )
 }
 
-/// Formats an entity as `clientId(app)_user(anna)`, in Kafka's order. Default entities are omitted.
+/// Formats a quota entity as in `clientId(app)_user(anna)`, with its parts in Kafka's order. Parts
+/// that name a default entity are omitted.
 fn entity_name(entity: &QuotaEntity) -> String {
     let kinds = [("client-id", "clientId"), ("ip", "ip"), ("user", "user")];
     let parts = kinds.into_iter().filter_map(|(kind, shown)| {

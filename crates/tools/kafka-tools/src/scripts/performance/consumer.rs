@@ -62,7 +62,8 @@ struct Totals {
 }
 
 impl Totals {
-    /// Formats the statistics since an earlier sample.
+    /// Formats the consumer's throughput statistics for the interval since the earlier totals
+    /// `before`.
     fn since(&self, before: &Self) -> String {
         let elapsed = self.at_ms - before.at_ms;
         let join = self.join_ms - before.join_ms;

@@ -34,7 +34,8 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("record-header-size", "bytes", "Size of a header's value; -1 for null."),
 ];
 
-/// The order of the positional arguments that Kafka used before 4.2.
+/// The options that `kafka-e2e-latency` took as positional arguments before Kafka 4.2, in their
+/// order.
 const POSITIONAL_ARGUMENTS: [&str; 6] = [
     "--bootstrap-server",
     "--topic",

@@ -134,7 +134,7 @@ fn settings(options: &Options) -> Result<Properties, Failure> {
     Ok(settings)
 }
 
-/// The source of record values.
+/// Where `kafka-producer-perf-test` gets the values of the records that it produces.
 enum Payload {
     RandomPayload(RandomPayload),
     Numbers,
@@ -184,7 +184,7 @@ impl Payload {
     }
 }
 
-/// Prints periodic progress lines.
+/// Prints the periodic progress lines of `kafka-producer-perf-test`.
 struct ProgressPrinter<'a> {
     terminal: &'a mut Terminal,
     interval: Duration,
@@ -220,7 +220,7 @@ impl ProgressPrinter<'_> {
     }
 }
 
-/// Records and MiB per second.
+/// Returns the throughput over `elapsed`, in records per second and in MiB per second.
 fn rates(figures: &LoadResult, elapsed: Duration) -> (f64, f64) {
     let seconds = elapsed.as_secs_f64().max(0.001);
     (figures.records as f64 / seconds, figures.bytes as f64 / seconds / f64::from(1 << 20))

@@ -51,14 +51,15 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     flag("hide-header", "Omit the header line."),
 ];
 
-/// Byte and record counts.
+/// The numbers of bytes and records that share consumers have read in a performance test.
 #[derive(Clone, Copy, Debug, Default)]
 struct Totals {
     bytes: u64,
     records: u64,
 }
 
-/// Formats the statistics of a time interval.
+/// Formats one line of throughput statistics for the interval from `from_ms` to `to_ms`. The rates
+/// are computed from `read`, and the totals come from `all`.
 fn format_stats(read: Totals, all: Totals, from_ms: i64, to_ms: i64) -> String {
     let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     let seconds = (to_ms - from_ms).max(1) as f64 / 1000.0;
@@ -148,7 +149,8 @@ pub(in crate::scripts) async fn run(
     Ok(())
 }
 
-/// Runs one share consumer until all of them together have read `wanted` records.
+/// Runs one of the performance test's share consumers, until all of those consumers together have
+/// read `wanted` records.
 async fn read(
     env: &Env,
     mut consumer: ShareConsumer,

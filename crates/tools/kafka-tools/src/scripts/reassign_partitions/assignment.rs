@@ -15,7 +15,8 @@ pub(super) struct Starts {
 }
 
 impl Starts {
-    /// Picks random values, so that topics do not all start at the same broker.
+    /// Picks random starting points for replica assignment, so that topics do not all start at the
+    /// same broker.
     pub(super) fn random(env: &Env, brokers: usize) -> Self {
         let bound = u64::try_from(brokers).unwrap_or(0);
         let draw = || usize::try_from(env.random.below(bound)).unwrap_or(0);

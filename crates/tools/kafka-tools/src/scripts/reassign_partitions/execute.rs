@@ -23,15 +23,15 @@ pub(super) const TIMEOUT_MS: u64 = 10_000;
 /// must exist on the broker first.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Throttles and constraints for executing a plan.
+/// The throttles and constraints under which a partition reassignment plan is executed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// Inter-broker throttle in bytes per second per broker.
     pub(super) between_brokers: Option<u64>,
-    /// Log directory throttle in bytes per second.
+    /// The throttle for moving replicas between a broker's log directories, in bytes per second.
     pub(super) between_directories: Option<u64>,
     pub(super) timeout_ms: u64,
-    /// Whether other reassignments may be in progress.
+    /// Whether the reassignment may start although other reassignments are in progress.
     pub(super) is_additional: bool,
     /// Whether to reject changes of the replication factor.
     pub(super) keep_factor: bool,
@@ -92,7 +92,8 @@ pub(super) async fn execute(
     move_directories(terminal, env, admin, plan.directories, limits.timeout_ms).await
 }
 
-/// Returns the live brokers. Fails if the plan names any other.
+/// Returns the IDs of the live brokers. Fails if the `proposed` replica assignment names a broker
+/// that is not live.
 async fn check_brokers(admin: &Admin, proposed: &Replicas) -> Result<BTreeSet<BrokerId>, Failure> {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
@@ -104,7 +105,8 @@ async fn check_brokers(admin: &Admin, proposed: &Replicas) -> Result<BTreeSet<Br
     }
 }
 
-/// The current replicas of the plan's partitions. Fails if a partition does not exist.
+/// Returns the current replicas of the partitions in `proposed`. Fails if a partition does not
+/// exist.
 async fn present(admin: &Admin, proposed: &Replicas) -> Result<Replicas, Failure> {
     let topics: BTreeSet<TopicName> = proposed.keys().map(|name| name.topic.clone()).collect();
     let mut found = replicas(admin, &topics.into_iter().collect::<Vec<_>>()).await?;

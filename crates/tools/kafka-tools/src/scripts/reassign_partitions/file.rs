@@ -8,7 +8,8 @@ use serde_json::Value;
 use keld_ops::arguments::{joined, topic_name};
 use keld_ops::command_error::Failure;
 
-/// The `log_dirs` entry that allows any directory.
+/// The value in a reassignment file's `log_dirs` list that lets the broker choose any log
+/// directory.
 pub(super) const ANY: &str = "any";
 
 /// A replica: a partition at a broker.
@@ -29,7 +30,7 @@ impl std::fmt::Display for Replica {
 pub(super) struct Plan {
     /// Each partition with its target replicas, in the order of the reassignment file.
     pub(super) partitions: Vec<(TopicPartition, Vec<BrokerId>)>,
-    /// The directory of each replica for which the file names one.
+    /// The target log directory of each replica for which the reassignment file names one.
     pub(super) directories: BTreeMap<Replica, String>,
 }
 
@@ -37,7 +38,8 @@ fn error(message: impl std::fmt::Display) -> Failure {
     Failure::failed(format!("Error: {message}"))
 }
 
-/// Parses the list `name` from a file. Only version 1 is supported.
+/// Parses the JSON `text` of a reassignment or topics file, and returns the array in its field
+/// `name`. Only file format version 1 is supported.
 fn list(text: &str, name: &str) -> Result<Vec<Value>, Failure> {
     let json: Value = serde_json::from_str(text)
         .map_err(|reason| error(format!("The input string is not a valid JSON: {reason}")))?;
@@ -102,7 +104,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Validates the plan for `--execute`.
+    /// Validates the reassignment plan before `kafka-reassign-partitions --execute` runs it.
     pub(super) fn check(&self) -> Result<(), Failure> {
         if self.partitions.is_empty() {
             return Err(error("Partition reassignment list cannot be empty"));

@@ -14,13 +14,14 @@ use keld_terminal::stdio::Terminal;
 /// The state of a replica's move to a log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum DirectoryMove {
-    /// The broker does not report the replica.
+    /// The broker does not report the replica in any of its log directories.
     NowhereFound,
-    /// The replica is being copied.
+    /// The replica is being copied from the log directory `current` to the log directory `future`.
     Active { current: String, future: String },
-    /// The replica is in another directory and is not being moved.
+    /// The replica is in the log directory `current`, which is not its target, and it is not being
+    /// moved.
     Cancelled { current: String },
-    /// The replica is in the target directory.
+    /// The replica has arrived in its target log directory.
     Completed,
 }
 
@@ -55,7 +56,8 @@ pub(super) async fn replica_dirs(
     Ok(replica_dirs)
 }
 
-/// The state of each log directory move in a plan.
+/// Returns the state of each replica move between log directories that the reassignment plan asks
+/// for.
 pub(super) async fn directory_moves(
     admin: &Admin,
     plan: &Plan,

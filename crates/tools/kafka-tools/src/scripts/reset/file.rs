@@ -43,8 +43,8 @@ pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<
     Ok(plan)
 }
 
-/// Splits a line at the separator that yields three or four fields, ignoring empty trailing fields.
-/// A blank line has no fields.
+/// Splits a CSV line of an offsets file into fields, using whichever separator yields three or four
+/// of them. Empty trailing fields are ignored, and a blank line has no fields.
 fn fields(line: &str) -> Vec<String> {
     let split = |separator| {
         let mut fields = split(line, separator);
@@ -57,7 +57,7 @@ fn fields(line: &str) -> Vec<String> {
     [',', ';', '\t'].into_iter().map(split).find(fits).unwrap_or_else(|| vec![line.to_owned()])
 }
 
-/// Splits at unquoted separators.
+/// Splits a CSV line at each `separator` that is outside quotes.
 fn split(line: &str, separator: char) -> Vec<String> {
     let (mut fields, mut start, mut is_quoted) = (Vec::new(), 0, false);
     for (at, letter) in line.char_indices() {

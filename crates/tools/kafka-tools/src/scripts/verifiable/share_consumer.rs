@@ -49,9 +49,9 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with consumer configs."),
 ];
 
-/// The repeating sequence of acknowledgement types that the consumer applies to records. `next`
-/// remembers the position in that sequence for each record whose lock was renewed, since it is
-/// delivered again.
+/// The repeating sequence of acknowledgement types that the verifiable share consumer applies to
+/// records. A record whose lock was renewed is delivered again, so `next` remembers its position in
+/// the sequence.
 struct Pattern {
     kinds: Vec<AcknowledgeType>,
     next: BTreeMap<(TopicPartition, i64), usize>,

@@ -34,7 +34,8 @@ pub(super) fn damaged(snapshot: &ClusterSnapshot) -> Vec<Finding> {
     findings
 }
 
-/// Every partition with its name.
+/// Iterates over all partitions in the cluster snapshot, each with its topic name and partition
+/// index.
 pub(super) fn partitions(
     snapshot: &ClusterSnapshot,
 ) -> impl Iterator<Item = (TopicPartition, &PartitionDescription)> {
@@ -102,8 +103,9 @@ pub(super) fn without_leader(snapshot: &ClusterSnapshot) -> Vec<Finding> {
         .collect()
 }
 
-/// Reports partitions that reject `acks=all`, and topics whose `min.insync.replicas` exceeds the
-/// replication factor. Brokers cap the minimum at the replica count.
+/// Reports partitions that have too few in-sync replicas to accept `acks=all` writes. Also reports
+/// topics whose `min.insync.replicas` exceeds their replication factor; for those, brokers use the
+/// replica count as the minimum.
 pub(super) fn below_min_isr(
     snapshot: &ClusterSnapshot,
     min_isr: &BTreeMap<TopicName, usize>,
@@ -338,7 +340,8 @@ pub(super) fn directories(snapshot: &ClusterSnapshot, free_min: u8) -> Vec<Findi
     findings
 }
 
-/// Reports ongoing reassignments and non-preferred leaders.
+/// Reports ongoing partition reassignments, and partitions that are not led by their preferred
+/// leader.
 pub(super) fn moving(snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Ok(reassignments) = &snapshot.reassignments

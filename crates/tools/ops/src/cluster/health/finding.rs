@@ -4,20 +4,21 @@ use keld_client::ClientError;
 use keld_types::ErrorCode;
 use serde::Serialize;
 
-/// The severity of a finding.
+/// The severity of a problem that the cluster health check found.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// Some reads or writes are failing now.
+    /// A cluster health problem that is making some reads or writes fail now.
     Critical,
-    /// The cluster works, but with reduced fault tolerance.
+    /// A cluster health problem that reduces fault tolerance, although the cluster still works.
     Warning,
-    /// Informational. The cluster is healthy.
+    /// An informational result of the health check. It does not make the cluster count as
+    /// unhealthy.
     Note,
 }
 
 impl Level {
-    /// The level's name, as in JSON.
+    /// Returns the name of this severity level, as it appears in JSON output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Critical => "critical",
@@ -27,17 +28,17 @@ impl Level {
     }
 }
 
-/// A problem and its suggested fix.
+/// A problem that the cluster health check found, and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
     /// The severity of the problem that the health check found.
     pub level: Level,
     /// A description of the problem that the health check found.
     pub what: String,
-    /// The suggested fix.
+    /// The suggested fix for the problem that the health check found.
     #[serde(rename = "do")]
     pub remedy: String,
-    /// The affected partitions.
+    /// The names of the partitions that the health problem affects.
     pub partitions: Vec<String>,
 }
 
@@ -57,7 +58,8 @@ pub(super) fn is_unauthorized(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
 }
 
-/// The note for a check that the user has no permission to run.
+/// Builds the note that says a health check was skipped because the user lacks the permission to
+/// run it.
 pub(super) fn unauthorized(subject: &str) -> Finding {
     Finding::new(
         Level::Note,

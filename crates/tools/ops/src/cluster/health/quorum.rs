@@ -10,8 +10,8 @@ use super::finding::{Finding, Level, is_unauthorized, unauthorized};
 use crate::cluster::snapshot::ClusterSnapshot;
 use crate::text::plural;
 
-/// The lag in milliseconds behind the metadata log's leader above which a voter or broker is
-/// reported. It is twenty times the fetch interval on an idle log.
+/// The health check reports a voter or broker that lags more than this many milliseconds behind the
+/// metadata log's leader. It is twenty times the fetch interval on an idle log.
 const BEHIND_MS_MAX: i64 = 10_000;
 
 type Described = Result<DescribeQuorumResponse, ClientError>;
@@ -48,8 +48,9 @@ fn behind(leader: &ReplicaState, replica: &ReplicaState) -> Option<String> {
     }
 }
 
-/// Whether `replica` is its node's most recent entry. After a metadata disk is replaced, the leader
-/// still lists the old directory ID as an observer.
+/// Whether `replica` is the most recent of the entries that the metadata quorum lists for its node.
+/// A node can have several: after its metadata disk is replaced, the leader still lists the old
+/// directory ID as an observer.
 fn is_latest(partition: &PartitionData, replica: &ReplicaState) -> bool {
     let entries = partition.current_voters.iter().chain(&partition.observers);
     entries
@@ -125,13 +126,13 @@ pub(super) fn check(described: &Described, snapshot: &ClusterSnapshot) -> Vec<Fi
 /// The state of the metadata quorum.
 #[derive(Clone, Debug, Serialize)]
 pub struct QuorumStatus {
-    /// The leader's node ID.
+    /// The node ID of the metadata quorum's leader.
     pub leader: i32,
-    /// The leader epoch.
+    /// The current leader epoch of the metadata quorum.
     pub epoch: i32,
     /// The high watermark of the metadata log.
     pub high_watermark: i64,
-    /// The voters, including the leader.
+    /// The voters of the metadata quorum, including its leader, with their lag.
     pub voters: Vec<ReplicaLag>,
     /// The nodes that replicate the metadata log without voting, with their lag.
     pub observers: Vec<ReplicaLag>,
@@ -141,7 +142,7 @@ pub struct QuorumStatus {
 #[derive(Clone, Debug, Serialize)]
 pub struct ReplicaLag {
     id: i32,
-    /// The lag in records.
+    /// The number of records by which the node is behind the leader of the metadata log.
     lag: i64,
     lag_ms: Option<i64>,
 }

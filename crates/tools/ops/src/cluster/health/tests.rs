@@ -50,7 +50,8 @@ fn quorum(voters: Vec<ReplicaState>, observers: Vec<ReplicaState>) -> DescribeQu
     DescribeQuorumResponse { topics: vec![topic], ..DescribeQuorumResponse::default() }
 }
 
-/// A directory with replicas of topic `t` of these sizes.
+/// Builds a log directory description with replicas of the topic `t`. Each entry of `sizes` is a
+/// partition index and a size in bytes.
 fn directory(sizes: &[(i32, i64)]) -> DescribeLogDirsResult {
     let partitions = sizes.iter().map(|(index, size)| DescribeLogDirsPartition {
         partition_index: *index,
@@ -71,7 +72,8 @@ fn directory(sizes: &[(i32, i64)]) -> DescribeLogDirsResult {
     }
 }
 
-/// Brokers 1 to 3 and topic `t` with these partitions.
+/// Builds the health check's input for a cluster with the brokers 1 to 3, and a topic `t` with the
+/// given partitions.
 fn symptoms(partitions: Vec<PartitionDescription>) -> Symptoms {
     let name = TopicName::new("t");
     let topic = TopicDescription {

@@ -12,15 +12,16 @@ use keld_types::{BrokerId, TopicPartition};
 
 use super::{Layout, Loads, Move};
 
-/// The minimum amount by which a replica move must lower the imbalance cost to be planned. That
-/// cost sums the squares of each broker's replica count and bytes relative to the mean, so a
-/// balanced broker costs 2. The last few percent are not worth the copying.
+/// A replica move is planned only if it lowers the cluster's imbalance cost by at least this much.
+/// The last few percent are not worth the copying. A broker's cost is the square of its replica
+/// count plus the square of its bytes, both relative to the mean, so a balanced broker costs 2.
 const GAIN_MIN: f64 = 0.02;
 
-/// Maximum number of moves per plan. The rest is left to another run.
+/// The maximum number of replica moves in one rebalance plan. Any remaining imbalance is left to
+/// the next rebalance.
 const MOVES_MAX: usize = 1_000;
 
-/// The mean load per broker.
+/// The mean replica count and the mean number of bytes per broker.
 #[derive(Clone, Copy, Debug)]
 struct Mean {
     replicas: f64,
@@ -98,8 +99,8 @@ pub(in super::super) fn rebalance(layout: &Layout) -> Vec<Move> {
         .collect()
 }
 
-/// Finds the best move from the most loaded possible source to the least loaded possible
-/// destination.
+/// Finds the next replica move of a rebalance. It prefers the most loaded broker as the source, and
+/// the least loaded broker as the destination.
 fn best_move<'a>(
     layout: &Layout,
     target: &BTreeMap<&'a TopicPartition, Vec<BrokerId>>,
@@ -134,8 +135,9 @@ fn best_move<'a>(
     None
 }
 
-/// Reorders replicas until no broker leads two more partitions than one that could take over. No
-/// data is copied.
+/// Balances preferred leaders by reordering replica lists, which copies no data. A partition's
+/// leadership passes to another of its eligible replicas whenever that broker leads at least two
+/// partitions fewer than the current leader.
 fn even_leaders(
     layout: &Layout,
     target: &mut BTreeMap<&TopicPartition, Vec<BrokerId>>,

@@ -44,7 +44,7 @@ fn applied(layout: &Layout, moves: &[Move]) -> Layout {
     layout.after(moves)
 }
 
-/// Checks the invariants of every plan.
+/// Asserts the invariants that every reassignment plan must keep.
 fn check_kept(before: &Layout, moves: &[Move]) {
     for change in moves {
         let distinct: BTreeSet<&BrokerId> = change.to.iter().collect();

@@ -13,17 +13,20 @@ use crate::text::{plural, shell_quote};
 /// partitions.
 const NAMED_MAX: usize = 3;
 
-/// The minimum share of a hot partition, in percent.
+/// A partition counts as hot only if it has at least this percentage of the written records and of
+/// the group's lag.
 const MOST_PERCENT: i64 = 50;
 
-/// The minimum ratio of a hot partition to the mean of the others.
+/// A partition counts as hot only if its written records and its lag are at least this many times
+/// the mean of the other partitions.
 const HOT_TIMES: i64 = 4;
 
-/// The minimum age of a transaction whose pending offsets are reported. Exactly-once applications
-/// have pending offsets for a moment at every commit.
+/// A transaction's uncommitted group offsets are reported as a cause of lag only once it is this
+/// many milliseconds old. Exactly-once applications have such pending offsets for a moment at every
+/// commit.
 const PENDING_MS_MIN: i64 = 5_000;
 
-/// Returns all findings, most significant first.
+/// Returns all causes of a group's lag that the observations show, most significant first.
 pub(super) fn findings(symptoms: &Symptoms) -> Vec<Finding> {
     let mut findings = Vec::new();
     let description = symptoms.now.description.as_ref().ok();
@@ -50,7 +53,8 @@ pub(super) fn findings(symptoms: &Symptoms) -> Vec<Finding> {
     findings
 }
 
-/// A `keld group` command for the group.
+/// Formats the command line `keld group SUBCOMMAND` for the diagnosed group, to suggest to the
+/// user.
 fn command(subcommand: &str, symptoms: &Symptoms) -> String {
     format!("keld group {subcommand} {}", shell_quote(symptoms.group.as_str()))
 }
@@ -179,7 +183,8 @@ fn describe_or_abort(id: &TransactionalId) -> String {
     format!("keld transaction describe {0}    # or abort {0}", shell_quote(id.as_str()))
 }
 
-/// Reports partitions that did not advance because an open transaction holds their offsets.
+/// Reports partitions whose committed offset did not advance because the group's new offsets are
+/// part of a transaction that is still open.
 fn pending_offsets(symptoms: &Symptoms) -> Option<Finding> {
     let pending = symptoms.pending.as_ref()?;
     let unchanged = pending.partitions.iter().filter(|partition| {
@@ -214,7 +219,8 @@ fn committed_before(symptoms: &Symptoms, partition: &TopicPartition) -> Option<i
     symptoms.before.partitions.get(partition).and_then(|offsets| offsets.committed)
 }
 
-/// Reports partitions with lag whose committed offset did not advance, by member.
+/// Reports partitions that have lag and whose committed offset did not advance, grouped by the
+/// member that they are assigned to.
 fn stalled(
     symptoms: &Symptoms,
     members: &[GroupMember],

@@ -28,7 +28,8 @@ pub(super) struct PendingOffsets {
 }
 
 impl PendingOffsets {
-    /// Returns `None` if no offsets are pending, or if the coordinator cannot be asked.
+    /// Finds the offsets that `group` has committed within a transaction that is still open.
+    /// Returns `None` if there are none, or if the group coordinator cannot be queried.
     pub(super) async fn find(admin: &Admin, group: &GroupId, sample: &GroupSample) -> Option<Self> {
         let coordinator = sample.description.as_ref().ok()?.coordinator;
         let partitions = unstable_partitions(admin, group, coordinator, sample).await?;
@@ -93,7 +94,8 @@ async fn oldest_transaction(admin: &Admin, group: &GroupId) -> Option<(Transacti
     open.min_by_key(|(_, started_ms)| *started_ms)
 }
 
-/// The partition of `__consumer_offsets` that stores a group: Java's `hashCode` modulo `count`.
+/// Returns the partition of `__consumer_offsets` that stores `group`: the Java `hashCode` of the
+/// group ID modulo the partition `count`.
 fn offsets_partition(group: &str, count: i32) -> Option<i32> {
     let units = group.encode_utf16();
     let hash = units.fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));

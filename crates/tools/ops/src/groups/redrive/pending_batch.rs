@@ -14,14 +14,14 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 use super::READ_BYTES;
 use crate::command_error::Outcome;
 
-/// A batch of dead-letter records that is announced in the committed offset before it is
-/// republished, so that an interrupted run can be completed without duplicates. It starts at that
-/// offset.
+/// A batch of dead-letter records that is about to be republished. It is first recorded with the
+/// committed offset at which it starts, so that an interrupted run can be completed without
+/// duplicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Intent {
     /// The offset that follows the batch's last dead-letter record.
     pub(super) until: Offset,
-    /// The timestamp of the produced records, in milliseconds since 1970.
+    /// The timestamp given to all republished records of this batch, in milliseconds since 1970.
     pub(super) timestamp: i64,
 }
 
@@ -38,7 +38,8 @@ impl Intent {
         Some(Self { until: Offset::new(until.parse().ok()?), timestamp: timestamp.parse().ok()? })
     }
 
-    /// Removes the records that the interrupted run has already produced.
+    /// Removes from a batch of dead-letter records those that an interrupted run has already
+    /// republished.
     pub(super) async fn remove_produced(
         self,
         admin: &Admin,
