@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 
 /// Timeout for a response, and for a new topic to get leaders.
 const TIMEOUT: Duration = Duration::from_secs(120);

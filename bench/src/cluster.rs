@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::node_identity::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
 use crate::raw_driver::{Client, NodeAddress, NodeReplicas};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::Program;
 
 /// Timeout for the nodes to discover each other.

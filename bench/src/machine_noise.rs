@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::{Map, Value, json};
 
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::procfs::{self, Cpu, Machine};
 
 /// A benchmark run is invalid if unrelated processes use more than this fraction of the machine's
@@ -40,7 +40,7 @@ pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     put("processors", json!(procfs::processors()));
     put("processor", json!(model.trim_start_matches([' ', '\t', ':'])));
     put("java", json!(java_version(tools)));
-    put("kafka", json!(crate::command_lines::version(&tools.kafka)));
+    put("kafka", json!(crate::external_programs::version(&tools.kafka)));
     put("librdkafka", json!(output(&tools.librdkafka.to_string_lossy(), &["version"])));
     put("disk_free_gb", json!((free as f64 / 1e9).round()));
     map

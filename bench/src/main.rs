@@ -6,9 +6,12 @@
 mod ack_timeline;
 mod admin;
 mod cluster;
-mod command_lines;
-mod console;
-mod estimate;
+mod console_page_load;
+mod cpu_profile;
+mod duration_estimate;
+mod external_programs;
+mod footprint_broker;
+mod fsync_strategies;
 mod http;
 mod machine_noise;
 mod measurement;
@@ -17,19 +20,16 @@ mod node_footprint;
 mod node_identity;
 mod null_broker;
 mod prefault;
-mod process;
 mod procfs;
-mod profile;
 mod raw_driver;
 mod report;
 mod runner;
 mod scenario;
 mod scenarios;
-mod server;
+mod server_process;
 mod stats;
-mod streams;
+mod streams_app;
 mod summary;
-mod sync_methods;
 mod system_under_test;
 mod testbed;
 mod warm_up;
@@ -41,8 +41,8 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::{Args, Parser, Subcommand};
 
-use crate::command_lines::Tools;
-use crate::estimate::Estimates;
+use crate::duration_estimate::Estimates;
+use crate::external_programs::Tools;
 use crate::runner::Runner;
 use crate::scenario::{Plan, Scenario};
 
@@ -76,13 +76,13 @@ enum Verb {
     /// Run the raw driver, which sends prepared requests on plain sockets
     Raw(raw_driver::Arguments),
     /// Run a keld-streams application
-    Streams(streams::Arguments),
+    Streams(streams_app::Arguments),
     /// Produce input records for a streams application
-    StreamsFill(streams::FillArguments),
+    StreamsFill(streams_app::FillArguments),
     /// Measure console page load times on a node with many topics and groups
-    Console(console::Arguments),
+    Console(console_page_load::Arguments),
     /// Profile the broker's CPU time as flame graphs
-    Profile(profile::Arguments),
+    Profile(cpu_profile::Arguments),
     /// Compare ways to make appends to many files durable, on a directory's volume
     SyncMethods { dir: PathBuf },
     /// Keep this much memory resident in a virtual machine until standard input closes
@@ -157,16 +157,16 @@ fn main() -> ExitCode {
         Verb::NullBroker { address } => null_broker::serve(address),
         Verb::Report { out } => report::write(&out),
         Verb::Raw(arguments) => raw_driver::run(arguments),
-        Verb::Streams(arguments) => streams::run(&arguments),
-        Verb::StreamsFill(arguments) => streams::fill(&arguments),
-        Verb::Console(arguments) => console::run(&arguments),
+        Verb::Streams(arguments) => streams_app::run(&arguments),
+        Verb::StreamsFill(arguments) => streams_app::fill(&arguments),
+        Verb::Console(arguments) => console_page_load::run(&arguments),
         Verb::Profile(arguments) => {
             let out = arguments.out().to_owned();
             session()
-                .and_then(|session| profile::run(arguments, &session))
+                .and_then(|session| cpu_profile::run(arguments, &session))
                 .and_then(|()| report::write(&out))
         }
-        Verb::SyncMethods { dir } => sync_methods::run(&dir),
+        Verb::SyncMethods { dir } => fsync_strategies::run(&dir),
         Verb::Memory { bytes } => prefault::hold(bytes),
         Verb::Node(NodeArguments { keld, kafka, runs, out }) => {
             let options = Options { keld, kafka_jars: kafka, runs, out };

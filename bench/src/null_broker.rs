@@ -459,7 +459,7 @@ fn topics_changed(
 mod tests {
     use super::serve;
     use crate::admin::Admin;
-    use crate::server::{now, pause};
+    use crate::server_process::{now, pause};
     use clap::Parser as _;
     use keld_env::os::free_port;
     use std::net::{Ipv4Addr, SocketAddr};

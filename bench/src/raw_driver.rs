@@ -11,7 +11,7 @@ mod cluster_state;
 mod compaction_input;
 mod event_loop;
 mod groups;
-mod latency;
+mod latency_histogram;
 mod reassignment;
 mod requests;
 mod responses;
@@ -35,7 +35,7 @@ pub(crate) use groups::wait_for_groups;
 pub(crate) use requests::{Coordinated, NewTopic, Replicas, record_batch};
 pub(crate) use write_probe::{NodeAddress, WriteProbe};
 
-use crate::server::now;
+use crate::server_process::now;
 use event_loop::{Outcome, Plan};
 use requests::FetchLimits;
 use workloads::{Commits, EndToEnd, EndToEndParts, Fetches, Kind, Prepared};
@@ -403,7 +403,7 @@ impl CreateTopics {
     fn run(&self) -> anyhow::Result<Map<String, Value>> {
         let mut client = Client::connect(resolve(&self.common.bootstrap)?)?;
         let names = names(&self.topic, self.topics);
-        let mut latencies = latency::Latencies::new();
+        let mut latencies = latency_histogram::Latencies::new();
         let mut refused = 0;
         let began = now();
         for chunk in names.chunks(self.each.max(1)) {

@@ -8,10 +8,10 @@
 //! Invalid runs are used, and marked, only if a subject has no valid one.
 
 mod case_result;
-mod headlines;
 mod non_scenario_tables;
 mod plot;
 mod profiles;
+mod readme_tables;
 mod table;
 
 use std::fs;
@@ -83,8 +83,8 @@ fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(Strin
     let node = json_lines(&directory.join("node.jsonl"))?;
     let tools = json_lines(&directory.join("tools.jsonl"))?;
     let mut blocks = vec![
-        ("default-headlines".to_owned(), headlines::defaults(all, &node)),
-        ("matched-headlines".to_owned(), headlines::matched(all)),
+        ("default-headlines".to_owned(), readme_tables::defaults(all, &node)),
+        ("matched-headlines".to_owned(), readme_tables::matched(all)),
     ];
     blocks.extend(all.iter().map(|result| (result.scenario.id.to_owned(), table::render(result))));
     blocks
@@ -92,7 +92,8 @@ fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(Strin
     blocks.extend(
         (!tools.is_empty()).then(|| ("tools".to_owned(), non_scenario_tables::tools(&tools))),
     );
-    blocks.extend(json_lines(&directory.join(crate::profile::FILE))?.iter().map(profiles::block));
+    blocks
+        .extend(json_lines(&directory.join(crate::cpu_profile::FILE))?.iter().map(profiles::block));
     Ok(blocks)
 }
 

@@ -8,13 +8,13 @@ use std::time::Instant;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
-use crate::command_lines::Tools;
-use crate::estimate::{Estimates, WALL_TIME_KEY};
+use crate::duration_estimate::{Estimates, WALL_TIME_KEY};
+use crate::external_programs::Tools;
 use crate::machine_noise::{self, NoiseMonitor};
 use crate::measurement::Measurement;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Plan, Scenario};
-use crate::server::now;
+use crate::server_process::now;
 use crate::summary;
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;

@@ -12,14 +12,14 @@ mod fan_out;
 mod fixed_rate_producer;
 mod groups;
 mod idempotence;
-mod idle;
+mod idle_resource_use;
 mod latency;
 mod links;
 mod many_partitions;
 mod pipes;
 mod produce;
 mod produce_fsync;
-mod producers;
+mod produce_workloads;
 mod reassignment;
 mod replication;
 mod schemas;
@@ -62,7 +62,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         startup::SCENARIO,
         cluster_restart::SCENARIO,
         reassignment::SCENARIO,
-        idle::SCENARIO,
+        idle_resource_use::SCENARIO,
         schemas::SCENARIO,
         console::SCENARIO,
         links::SCENARIO,

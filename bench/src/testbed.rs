@@ -11,13 +11,13 @@ use serde_json::Value;
 
 use crate::admin::Admin;
 use crate::cluster::Cluster;
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::metric::Metrics;
 use crate::prefault::{MemoryReserve, Probe};
 use crate::procfs::{Cpu, Footprint};
 use crate::raw_driver::{NewTopic, Replicas};
 use crate::scenario::Plan;
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::warm_up;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::admin::Admin;
 use crate::cluster::Cluster;
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::scenario::Plan;
-use crate::server::now;
+use crate::server_process::now;
 use crate::system_under_test::Program;
 use crate::testbed::run_client;
 

@@ -27,7 +27,7 @@ import org.apache.kafka.streams.state.KeyValueStore;
 import org.apache.kafka.streams.state.WindowStore;
 
 /**
- * An application of Kafka Streams under measurement; its twin is `bench/src/streams.rs`, which names
+ * An application of Kafka Streams under measurement; its twin is `bench/src/streams_app.rs`, which names
  * the arguments.
  */
 public final class StreamsLoad {

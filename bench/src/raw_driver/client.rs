@@ -14,7 +14,7 @@ use keld_wire::{Response, Rpc, parse_response};
 
 use super::requests::{self, Coordinated, NewTopic, Resource};
 use super::responses;
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 
 /// How long the client waits for the broker's response to a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_mins(2);

@@ -14,9 +14,9 @@ use anyhow::{Context, bail};
 use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 
-use super::latency::Latencies;
+use super::latency_histogram::Latencies;
 use super::requests::HEAD_LENGTH;
-use crate::server::now;
+use crate::server_process::now;
 
 /// The load generator busy-waits for this long before a request is due, because a sleep can
 /// overshoot by this much.

@@ -19,10 +19,10 @@ use keld_wire::{Response, Str};
 use serde_json::{Map, Value, json};
 
 use super::client::Client;
-use super::latency::Latencies;
+use super::latency_histogram::Latencies;
 use super::requests::{self, Coordinated};
 use super::resolve;
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 
 /// Timeout for each workload in this module.
 const TIMEOUT: Duration = Duration::from_mins(3);

@@ -10,9 +10,9 @@ use anyhow::ensure;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::latency::Latencies;
+use super::latency_histogram::Latencies;
 use crate::http::{Connection, get};
-use crate::server::now;
+use crate::server_process::now;
 
 /// `keld-bench raw lookups`.
 #[derive(Clone, Debug, Args)]

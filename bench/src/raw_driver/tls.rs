@@ -17,7 +17,7 @@ use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
 use serde_json::{Map, Value, json};
 
 use super::record_batch;
-use crate::server::now;
+use crate::server_process::now;
 
 /// The same batch shape as the raw driver uses in the `produce` scenario.
 const RECORDS: usize = 63;

@@ -7,10 +7,10 @@ use std::time::Instant;
 use anyhow::Context;
 
 use super::event_loop::Load;
-use super::latency::Latencies;
+use super::latency_histogram::Latencies;
 use super::requests::Template;
 use super::responses;
-use crate::server::now;
+use crate::server_process::now;
 
 /// A workload that cycles through pre-encoded requests: one Produce request per partition, a
 /// Metadata request or an ApiVersions request.

@@ -11,7 +11,7 @@ use keld_wire::messages::ProduceResponse;
 
 use super::client::Client;
 use super::requests::{self, PRODUCE_VERSION};
-use crate::server::pause;
+use crate::server_process::pause;
 
 /// A node's ID and address.
 pub(crate) type NodeAddress = (i32, SocketAddr);

@@ -3,7 +3,7 @@
 //! The SVG viewer renders the text, so no font is needed here and the same results give the same
 //! bytes. Axes for comparisons are logarithmic.
 
-mod lines;
+mod line_chart;
 mod soak;
 mod timeline;
 
@@ -13,7 +13,7 @@ use plotters::prelude::RGBColor;
 
 use super::ScenarioResult;
 use crate::system_under_test::Subject;
-use lines::{Chart, Curve};
+use line_chart::{Chart, Curve};
 
 /// The keys of the latency percentile metrics, each with its quantile, such as `("p99_ms", 0.99)`.
 const QUANTILES: [(&str, f64); 5] =
@@ -27,11 +27,11 @@ pub(super) fn write(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<
         match result.scenario.id {
             "latency" => {
                 let chart = Chart { title, across: "1 in N records is this slow", up: "ms" };
-                lines::write(&path, &chart, &percentiles(result))?
+                line_chart::write(&path, &chart, &percentiles(result))?
             }
             "many-partitions" => {
                 let chart = Chart { title, across: "partitions", up: "MB/s" };
-                lines::write(&path, &chart, &by_partitions(result))?
+                line_chart::write(&path, &chart, &by_partitions(result))?
             }
             "failover" => timeline::write(&path, result)?,
             "soak" => soak::write(&path, result)?,

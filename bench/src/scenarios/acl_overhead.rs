@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::ensure;
 
 use super::produce::raw_load;
-use super::producers::{Librdkafka, METRICS, RAW_METRICS};
+use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;

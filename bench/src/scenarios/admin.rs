@@ -8,7 +8,7 @@ use anyhow::ensure;
 use crate::metric::Metrics;
 use crate::raw_driver::{Client, Coordinated, names};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::support::{BackgroundClient, disk_mb_s, fill, forget, segments};
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::now;
+use crate::server_process::now;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, run_client};
 
@@ -98,7 +98,7 @@ fn cold(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::Result
     producer.args(["--seconds", &testbed.plan().seconds(6).to_string(), "--warm-seconds", "0.5"]);
     let before = testbed.server(subject)?.cpu()?;
     let mut producer = BackgroundClient::start(producer)?;
-    crate::server::pause(Duration::from_millis(500));
+    crate::server_process::pause(Duration::from_millis(500));
     let (mut bytes, mut seconds) = (0.0, 0.0);
     while producer.is_running()? {
         forget(&files)?;

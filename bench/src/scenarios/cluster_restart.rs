@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::metric::Metrics;
 use crate::raw_driver::{NewTopic, Replicas, WriteProbe, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 

@@ -10,7 +10,7 @@ use crate::metric::Metrics;
 use crate::procfs::Cpu;
 use crate::raw_driver::{Client, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, run_client};
 

@@ -1,6 +1,6 @@
 //! Compressed batches.
 
-use super::producers::{Librdkafka, METRICS};
+use super::produce_workloads::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The benchmark scenario for compressed record batches.

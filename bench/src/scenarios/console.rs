@@ -8,10 +8,10 @@ use std::time::Duration;
 use keld_env::os::free_port;
 
 use crate::admin::Admin;
-use crate::console::BrowserSession;
+use crate::console_page_load::BrowserSession;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{Server, pause};
+use crate::server_process::{Server, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 

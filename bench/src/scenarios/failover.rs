@@ -10,7 +10,7 @@ use super::support::put;
 use crate::cluster::Cluster;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 
 use crate::ack_timeline::Timeline;
 use crate::cluster::Cluster;
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::metric::Metrics;
 use crate::testbed::last_object;
 

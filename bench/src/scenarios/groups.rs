@@ -4,7 +4,7 @@ use super::support::{BATCH, put};
 use crate::metric::Metrics;
 use crate::raw_driver::{Client, Coordinated, wait_for_groups};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
-use crate::server::Server;
+use crate::server_process::Server;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, describe, run_client};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The overhead of idempotence.
 
-use super::producers::{Java, Librdkafka, METRICS};
+use super::produce_workloads::{Java, Librdkafka, METRICS};
 use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 

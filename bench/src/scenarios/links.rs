@@ -13,7 +13,7 @@ use crate::node_identity::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
 use crate::raw_driver::{Client, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::{Testbed, derive, describe, run_client};
 

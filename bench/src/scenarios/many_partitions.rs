@@ -1,6 +1,6 @@
 //! A thousand partitions.
 
-use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::system_under_test::Subject;

@@ -18,13 +18,13 @@ use serde_json::Value;
 use self::database::Database;
 use super::support::{left, put};
 use crate::admin::Admin;
+use crate::footprint_broker::complete;
 use crate::http::{Connection, post};
 use crate::metric::Metrics;
-use crate::process::complete;
 use crate::procfs::{Cpu, Footprint};
 use crate::raw_driver::Client;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::{Testbed, derive, describe};
 

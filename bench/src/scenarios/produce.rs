@@ -1,6 +1,6 @@
 //! Producing 1 KiB records to one partition, with librdkafka and the raw driver.
 
-use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::testbed::Testbed;
 

@@ -1,6 +1,6 @@
 //! The `produce` scenario with an fsync before each ack.
 
-use super::producers::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
+use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, FLUSHED, Plan, Scenario, case};
 
 /// The benchmark scenario that produces to one partition, with an fsync before each ack.

@@ -1,6 +1,6 @@
 //! Three nodes, three replicas, acks=all.
 
-use super::producers::{Librdkafka, METRICS};
+use super::produce_workloads::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The benchmark scenario for replication in a three-node cluster.

@@ -14,7 +14,7 @@ use crate::http::{Connection, get, post};
 use crate::metric::Metrics;
 use crate::raw_driver::{Client, EVENT_SCHEMA, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, describe, run_client};
 

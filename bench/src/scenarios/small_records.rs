@@ -1,6 +1,6 @@
 //! Small records and single-record requests.
 
-use super::producers::{Librdkafka, REQUEST_METRICS, Raw};
+use super::produce_workloads::{Librdkafka, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The benchmark scenario for workloads of small records.

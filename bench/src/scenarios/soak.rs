@@ -8,7 +8,7 @@ use super::support::BATCH;
 use crate::metric::Metrics;
 use crate::raw_driver::{Client, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::Server;
+use crate::server_process::Server;
 use crate::stats::median;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};

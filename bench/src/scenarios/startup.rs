@@ -9,7 +9,7 @@ use crate::metric::Metrics;
 use crate::procfs::Cpu;
 use crate::raw_driver::{Client, NewTopic, Replicas, first_acknowledged, names};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::admin::Admin;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::streams::{PARTITIONS, Task, WORDS};
+use crate::streams_app::{PARTITIONS, Task, WORDS};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 

@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use rustix::fs::{Advice, fadvise};
 
 use crate::metric::Metrics;
-use crate::server::now;
+use crate::server_process::now;
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, last_object, run_client};
 

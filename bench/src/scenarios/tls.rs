@@ -1,6 +1,6 @@
 //! Producing and consuming over TLS 1.3.
 
-use super::producers::{Java, METRICS};
+use super::produce_workloads::{Java, METRICS};
 use super::support::fill;
 use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};

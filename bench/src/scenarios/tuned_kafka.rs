@@ -1,7 +1,7 @@
 //! The `produce` scenario with Kafka tuned for this machine, to check whether its default thread counts limit it.
 
 use super::produce::raw_load;
-use super::producers::{Librdkafka, METRICS, RAW_METRICS};
+use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::system_under_test::Subject;
 

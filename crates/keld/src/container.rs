@@ -4,13 +4,13 @@
 //! formatted, and existing ones are used as they are.
 
 mod certificates;
-mod environment;
+mod config_from_env;
+mod env_reader;
 mod ignored_settings;
 mod ineffective_options;
+mod option_origins;
 mod options;
 mod sasl_credentials;
-mod settings;
-mod variables;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -24,7 +24,7 @@ use clap::{CommandFactory as _, Parser};
 use keld_cli::SURROUNDINGS;
 use keld_config::Properties;
 
-use self::environment::NodeSpec;
+use self::config_from_env::NodeSpec;
 use self::ignored_settings::Report;
 use crate::{start, storage};
 
@@ -70,7 +70,7 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
         users,
         format_arguments,
         warnings,
-    } = environment::read(&variables, file, &SURROUNDINGS)?;
+    } = config_from_env::read(&variables, file, &SURROUNDINGS)?;
     start::run_node(properties.clone(), config.clone(), false, move |env| {
         for warning in report.warnings.iter().chain(&warnings) {
             tracing::warn!("{warning}");

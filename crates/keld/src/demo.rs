@@ -5,11 +5,11 @@
 //! node is then restarted and everything is read again. The final table compares the input with
 //! both reads. With `--shop`, simulated shop events are aggregated into live statistics instead.
 
+mod consumers;
 mod event;
 mod event_counts;
 mod input;
-mod publish;
-mod read;
+mod producers;
 mod report;
 mod shop;
 mod terminal_redraw;
@@ -28,11 +28,11 @@ use keld_env::Env;
 use keld_env::os::free_port;
 use keld_types::TopicName;
 
+use consumers::{Group, reread};
 use event::Criticality;
 use event_counts::Tally;
 use input::Source;
-use publish::{Line, Publisher};
-use read::{Group, reread};
+use producers::{Line, Publisher};
 use report::{Report, Screen};
 
 use crate::embedded_node::LocalNode;
@@ -189,7 +189,7 @@ async fn run_demo(
 
     let tally = Arc::new(Tally::default());
     let sources: Arc<[Source]> = sources.into();
-    let lines: Vec<Line> = publish::lines(&sources);
+    let lines: Vec<Line> = producers::lines(&sources);
     let half = lines.len() / 2;
     let (first, second) = lines.split_at_checked(half).unwrap_or((&lines, &[]));
     let publisher = Publisher::new(&client, Arc::clone(&tally), env.clock.wall_ms())?;

@@ -1,6 +1,6 @@
 //! `keld storage ...`, and automatic formatting for `dev`, `demo` and `container`.
 
-mod tool;
+mod kafka_storage;
 
 use std::io;
 use std::path::PathBuf;
@@ -15,14 +15,14 @@ use keld_quorum::{FormatRequest, all_directories, format};
 use keld_security::sasl::scram::ScramHash;
 
 use crate::start;
-pub(crate) use tool::HELP;
+pub(crate) use kafka_storage::HELP;
 
 /// Runs `keld storage`, the equivalent of `kafka-storage`, with the arguments that follow the
 /// command's name.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let env = start::runtime()?.env();
     let rest = arguments.get(1..).unwrap_or_default();
-    Ok(ExitCode::from(tool::run(rest, &env, &mut io::stdout(), &mut io::stderr())))
+    Ok(ExitCode::from(kafka_storage::run(rest, &env, &mut io::stdout(), &mut io::stderr())))
 }
 
 /// Formats a node's directories with a new random cluster id.
@@ -41,7 +41,10 @@ pub(crate) fn passwords<'a>(
     let hashes = ScramHash::ALL.into_iter().filter(|hash| offered.contains(hash.mechanism()));
     let hashes: Vec<ScramHash> = hashes.collect();
     let of_user = |(name, password)| {
-        hashes.iter().map(move |hash| tool::user(env, *hash, name, password)).collect::<Vec<_>>()
+        hashes
+            .iter()
+            .map(move |hash| kafka_storage::user(env, *hash, name, password))
+            .collect::<Vec<_>>()
     };
     users.flat_map(of_user).collect()
 }
@@ -72,7 +75,7 @@ pub(crate) fn format_with(
     users: Vec<VersionedRecord>,
     arguments: &[String],
 ) -> anyhow::Result<()> {
-    let mut request = tool::request_from_arguments(env, config, cluster_id, arguments)?;
+    let mut request = kafka_storage::request_from_arguments(env, config, cluster_id, arguments)?;
     request.users.extend(users);
     format(env, config, &request, &mut io::sink()).context("cannot format the data directory")
 }

@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 
 use super::super::support::{BATCH, BackgroundClient};
 use crate::admin::Admin;
-use crate::console::BrowserSession;
+use crate::console_page_load::BrowserSession;
 use crate::metric::Metrics;
-use crate::server::{Server, now};
+use crate::server_process::{Server, now};
 use crate::testbed::{Testbed, run_client};
 
 const SEARCHED: &str = "searched";

@@ -11,8 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::ChildProcess;
-use crate::process::complete;
-use crate::server::{now, pause};
+use crate::footprint_broker::complete;
+use crate::server_process::{now, pause};
 
 const PASSWORD: &str = "measured";
 

@@ -3,35 +3,35 @@
 //!
 //! Sans-IO. The broker does the I/O (`crates/node/broker/src/links`); the CLI reads its reports.
 
+mod broker_report;
 mod epochs;
 mod failback_check;
 mod leader_confirmation;
 mod log_checksums;
+mod mirror_lag;
 mod mirror_options;
 mod name_filter;
-mod progress;
 mod promotion;
 mod query;
-mod report;
 mod status;
-mod topics;
+mod topic_sync_plan;
 
+pub use broker_report::{
+    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, status_option,
+};
 pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
 pub use failback_check::{History, history_option};
 pub use leader_confirmation::{
     BrokerView, PartitionView, SourceLeader, SourceViews, TopicView, Unconfirmed,
 };
 pub use log_checksums::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
+pub use mirror_lag::{Confirmation, Progress};
 pub use mirror_options::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_cluster_internal,
     is_link_option, sets_mark, validate_marks,
 };
 pub use name_filter::NameFilter;
-pub use progress::{Confirmation, Progress};
 pub use promotion::{Blocker, Promotion};
 pub use query::{LinkQuery, LinkResponse};
-pub use report::{
-    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, status_option,
-};
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
-pub use topics::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};
+pub use topic_sync_plan::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

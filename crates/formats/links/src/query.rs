@@ -3,9 +3,9 @@
 //! A query is the name of a hidden broker config, and each line of the response is the value of one
 //! config entry. A broker that cannot answer, such as an Apache Kafka broker, sends no lines.
 
+use crate::broker_report::{Report, status_option};
 use crate::failback_check::{History, history_option};
 use crate::log_checksums::{Digest, DigestQuery};
-use crate::report::{Report, status_option};
 use keld_types::TopicName;
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,7 +3,9 @@
 //! Every partition of every mirror appears in it. A partition that no broker reports has unknown lag,
 //! and so has every total that includes it.
 
-use crate::report::{GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem};
+use crate::broker_report::{
+    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem,
+};
 use keld_types::{BrokerId, InjectedBug};
 use std::collections::BTreeMap;
 use std::fmt;

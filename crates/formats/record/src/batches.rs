@@ -2,7 +2,7 @@
 
 use crate::batch::RecordBatch;
 use crate::error::BatchError;
-use crate::legacy::convert_legacy;
+use crate::legacy_messages::convert_legacy;
 use bytes::Bytes;
 
 /// Iterates over the batches in `bytes`. A truncated last batch ends the iteration without an

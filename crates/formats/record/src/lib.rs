@@ -19,7 +19,7 @@ mod fast_scan;
 mod header;
 mod iterate;
 mod leader_assigned_fields;
-mod legacy;
+mod legacy_messages;
 mod record;
 mod stored_crc;
 mod validate;
@@ -36,7 +36,7 @@ pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, CRC_START, HEADER_LENGTH, LOG_OVERHEAD, MAGIC};
 pub use iterate::{DECOMPRESSED_BYTES_MAX, RecordIterator};
 pub use leader_assigned_fields::{stamp_base_offset, stamp_leader_epoch, stamp_max_timestamp};
-pub use legacy::convert_legacy;
+pub use legacy_messages::convert_legacy;
 pub use record::{Header, Record};
 pub use stored_crc::{StoredCrc, stored_crc};
 pub use validate::{

@@ -2,7 +2,7 @@
 
 use crate::crc::{crc32, crc32c};
 use crate::header::{CRC_START, MAGIC, MAGIC_POSITION};
-use crate::legacy::LEGACY_CRC_START;
+use crate::legacy_messages::LEGACY_CRC_START;
 use crc_fast::{CrcAlgorithm, Digest};
 
 /// Computes the checksum of a complete stored batch or legacy message.

@@ -1,12 +1,12 @@
 //! JSON Schema, drafts 4, 6, 7, 2019-09 and 2020-12.
 
 mod bundle;
-mod check;
 mod compatibility;
 mod ref_resolution;
+mod schema_validity;
 mod tags;
 mod unchanged_subschemas;
-mod unevaluated;
+mod unevaluated_depth_limit;
 mod validate;
 
 pub use compatibility::incompatibilities;
@@ -52,7 +52,7 @@ impl JsonSchema {
             others.push(((*name).to_owned(), read(text)?));
         }
         let documents = Documents::new(root, others);
-        check::check(&documents)?;
+        schema_validity::check(&documents)?;
         Ok(Self { documents, compiled: OnceLock::new() })
     }
 

@@ -1,23 +1,23 @@
 //! Protobuf schemas: proto2 and proto3 `.proto` files, or serialized file descriptors.
 
-mod builtin;
 mod compatibility;
 mod compile;
 mod decode;
 mod descriptor;
 mod encode;
 mod json_mapping;
-mod names;
+mod name_resolution;
 mod parse;
 mod print_schema;
 mod tags;
 mod validate;
+mod well_known_types;
 pub mod wire;
 
 pub use compatibility::incompatibilities;
 
 use crate::SchemaError;
-use names::Names;
+use name_resolution::Names;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor};
 use std::sync::{Arc, OnceLock};
@@ -200,7 +200,7 @@ impl ProtobufSchema {
             if imports.iter().any(|import| import.path == path) {
                 continue;
             }
-            let Some(file) = builtin::file(&path) else {
+            let Some(file) = well_known_types::file(&path) else {
                 let reason = "the import is not built in; add it to the schema's references";
                 return Err(SchemaError::new(&path, reason));
             };

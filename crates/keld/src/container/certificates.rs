@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::settings::Settings;
-use super::variables::Variables;
+use super::env_reader::Variables;
+use super::option_origins::Settings;
 
 /// The directories in which Bitnami's Kafka image looks for TLS certificates. The last is the
 /// documented mount point.

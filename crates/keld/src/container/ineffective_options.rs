@@ -2,7 +2,7 @@
 
 use keld_config::{ClientAuth, NodeConfig, Scope, Support, definition, meant};
 
-use super::settings::Settings;
+use super::option_origins::Settings;
 
 /// SASL mechanisms as they appear in `listener.name.<listener>.<mechanism>.<option>`.
 pub(super) const MECHANISMS: [&str; 5] =

@@ -9,7 +9,7 @@ use keld_config::{Properties, Scope, definition};
 
 use super::ignored_settings::Report;
 use super::ineffective_options::{MECHANISMS, is_security_option};
-use super::settings::Settings;
+use super::option_origins::Settings;
 use super::{certificates, sasl_credentials};
 use crate::jaas_file;
 

@@ -9,8 +9,8 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use keld_config::Properties;
 
-use super::settings::Settings;
-use super::variables::Variables;
+use super::env_reader::Variables;
+use super::option_origins::Settings;
 use crate::jaas_file::{
     JAAS_PROPERTY, JaasFile, apply_file, file_of, has_all_logins, jvm_words, mechanisms, option,
     sasl_listeners,

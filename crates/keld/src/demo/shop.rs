@@ -22,7 +22,7 @@ use keld_types::{PartitionIndex, TopicName, TopicPartition};
 use self::dashboard::{Frame, TopicCounts};
 use self::statistics::Statistics;
 use self::visitor_simulator::{Event, Site};
-use super::publish::producers;
+use super::producers::producers;
 use super::terminal_redraw::Painter;
 use super::{PARTITIONS, STALL_TIMEOUT, connect, create_topics};
 use crate::embedded_node::LocalNode;

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::link_groups::{produce, run, wait_for};
+use crate::link_offset_sync::{produce, run, wait_for};
 use crate::{Dev, KELD, keld, text};
 
 /// Runs the `keld` command `line`, which must fail, and returns its standard error.

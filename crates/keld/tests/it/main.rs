@@ -8,7 +8,7 @@ mod demo;
 mod exit_behavior;
 mod guides;
 mod input_validation;
-mod link_groups;
+mod link_offset_sync;
 mod link_promotion;
 mod metrics_reference;
 mod multi_node_dev;

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use crate::link_groups::{produce, run, wait_for};
+use crate::link_offset_sync::{produce, run, wait_for};
 use crate::{Dev, KELD, keld, text};
 
 const REDRIVE: &str = "group redrive workers --to-source";

@@ -6,19 +6,19 @@
 //! order, and before it can lead a partition that they affect.
 
 mod acls;
+mod broker_handles;
 mod confirm_end_offsets;
 mod divergence_check;
 mod fetcher;
 mod link;
 mod log_checksums;
+mod main_task;
+mod mirror_topic_configs;
 mod offset_sync;
 mod partition_fetch_state;
 mod reporting;
-mod run;
-mod settings;
-mod shared;
 mod source;
-mod topics;
+mod topic_sync;
 
 pub(crate) use reporting::{FailoverStats, MirrorStats};
 
@@ -29,6 +29,7 @@ use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::Persister;
 use crate::coordinators::transactions::abort_orphans;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use broker_handles::Shared;
 use keld_config::{LinkConfig, links_of};
 use keld_env::Monotonic;
 use keld_links::{
@@ -37,7 +38,6 @@ use keld_links::{
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType, LoadedDelta};
 use keld_types::{TopicName, TopicPartition};
 use link::Link;
-use shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -174,7 +174,7 @@ impl Links {
             };
             let link =
                 Arc::new(Link::new(&node_context.env, &name, config, node_context.stop_token()));
-            let task = run::run(Arc::clone(&self.shared), Arc::clone(&link));
+            let task = main_task::run(Arc::clone(&self.shared), Arc::clone(&link));
             node_context.env.spawn.spawn("link", Box::pin(task));
             state.links.insert(name, link);
         }

@@ -4,7 +4,7 @@
 //! assignment arrives, when the last member leaves, and when a static member rejoins with a new ID.
 //! A group loaded from its record is `Stable`, or `Empty` if it has no members.
 
-mod commit;
+mod commit_validation;
 mod describe;
 mod heartbeat;
 mod join;
@@ -15,7 +15,7 @@ mod state;
 mod static_member;
 mod sync;
 
-pub(crate) use commit::{Committer, ExpiryBase};
+pub(crate) use commit_validation::{Committer, ExpiryBase};
 pub(crate) use join::{JoinCall, join_error, needs_member_id};
 pub(crate) use member::Member;
 pub(crate) use state::State;

@@ -11,16 +11,16 @@
 //! assignment epoch that the member has reached.
 
 mod classic_member;
-mod commit;
+mod classic_protocol_codec;
+mod commit_validation;
 mod describe;
 mod epoch_update;
 mod fence;
 mod heartbeat;
 mod member;
 mod member_index;
+mod members_after_request;
 mod migration;
-mod projected_members;
-mod protocol;
 mod reconcile;
 mod record;
 mod regex_subscription;
@@ -28,7 +28,7 @@ mod request_context;
 mod target_assignment;
 mod validate;
 
-pub(crate) use commit::CommitIdentity;
+pub(crate) use commit_validation::CommitIdentity;
 pub(crate) use epoch_update::{Outcome, Revocation};
 pub(crate) use migration::upgraded;
 pub(crate) use record::{AssignmentEpoch, ConsumerRecord, GroupEpoch};

@@ -9,7 +9,7 @@ mod apply;
 mod consumers;
 mod expiry;
 mod groups;
-mod mirrored;
+mod mirror_offsets;
 mod offsets;
 mod shares;
 #[cfg(test)]
@@ -17,7 +17,7 @@ mod state_dump;
 mod streams;
 mod transactions;
 
-pub use mirrored::StoredOffset;
+pub use mirror_offsets::StoredOffset;
 pub use shares::{ShareGroupResponse, ShareOffsetDeletion, SharedTopic};
 pub use transactions::StagedOffsets;
 

@@ -6,7 +6,7 @@
 //! change the group once they are appended. The group, assignment and member epochs are comparable.
 
 mod assign;
-mod commit;
+mod commit_validation;
 mod describe;
 mod fence;
 mod heartbeat;
@@ -16,7 +16,7 @@ mod record;
 mod request_context;
 mod sticky;
 mod task;
-mod topics;
+mod topic_resolution;
 mod topology;
 mod validate;
 
@@ -31,7 +31,7 @@ use record::{AssignmentEpoch, GroupEpoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use task::{TaskOffsetsByMember, Tasks};
-use topics::ResolvedTopology;
+use topic_resolution::ResolvedTopology;
 use topology::{Topics as _, Topology};
 
 /// The member epoch of a static member that has left temporarily and keeps its assignment.

@@ -7,12 +7,12 @@
 //!
 //! See `docs/design/transactions.md` for the states and their guarantees.
 
+mod add_partitions;
 mod background_schedule;
 mod config;
-mod end;
+mod end_txn;
 mod expiration;
 mod init_producer_id;
-mod partitions;
 mod pending_markers;
 mod record;
 mod replies;
@@ -21,10 +21,10 @@ mod shard;
 mod tests;
 mod transaction;
 
+pub use add_partitions::AddPartitions;
 pub use config::TransactionConfig;
-pub use end::EndTransaction;
+pub use end_txn::EndTransaction;
 pub use init_producer_id::Initialize;
-pub use partitions::AddPartitions;
 pub use pending_markers::{EndedTransaction, PendingMarkers};
 pub use replies::{PartitionVerdict, TransactionReply, TransactionStep};
 pub use shard::TransactionShard;

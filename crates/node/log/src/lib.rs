@@ -24,8 +24,8 @@ mod metadata_files;
 mod nonblocking_read;
 mod open_files;
 mod producers;
-mod scan;
 mod segment;
+mod segment_scan;
 mod shutdown_manifest;
 mod txn_index;
 

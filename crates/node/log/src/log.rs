@@ -27,7 +27,7 @@ mod retention;
 mod roll;
 mod timestamps;
 mod truncate;
-mod unsynced;
+mod unsynced_writes;
 mod zero_fill;
 
 pub use append::{AppendInfo, LeaderAppend};
@@ -40,7 +40,7 @@ pub use read::{EndMark, FetchData, FileRange, ReadBounds};
 use retention::PendingDeletions;
 pub use retention::SegmentRemoval;
 pub use timestamps::TimestampOffset;
-use unsynced::{DirEntrySync, MetadataFiles, Unsynced};
+use unsynced_writes::{DirEntrySync, MetadataFiles, Unsynced};
 
 use crate::config::LogConfig;
 use crate::directory_state::DirectoryState;

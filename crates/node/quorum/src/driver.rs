@@ -7,7 +7,7 @@ use crate::driver_state::{Core, Outgoing, TurnOutput};
 use crate::error::QuorumError;
 use crate::event::Event;
 use crate::handle::{Inbox, QuorumHandle, Submission};
-use crate::rpc::{ClientContext, RpcError, exchange};
+use crate::outbound_rpc::{ClientContext, RpcError, exchange};
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_controller::{ApiError, Reply};
 use keld_env::{Env, Monotonic};

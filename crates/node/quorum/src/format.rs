@@ -4,11 +4,11 @@
 
 mod bootstrap;
 mod error;
-mod request;
+mod options;
 mod voters;
 
 pub use error::StorageError;
-pub use request::FormatRequest;
+pub use options::FormatRequest;
 pub use voters::InitialControllers;
 
 use crate::metadata_log_dir;

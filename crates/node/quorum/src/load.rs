@@ -2,7 +2,7 @@
 
 use crate::error::QuorumError;
 use crate::pending_batches::PendingBatch;
-use crate::snapshots::{SnapshotFiles, StoredSnapshot};
+use crate::snapshot_files::{SnapshotFiles, StoredSnapshot};
 use crate::voters::{KnownVoters, VoterHistory, note_control};
 use keld_config::NodeConfig;
 use keld_log::{DirectoryKind, LogConfig, LogDirectory, OpenLog, PartitionLog, ReadBounds};

@@ -4,8 +4,8 @@
 use crate::driver_state::Core;
 use crate::error::QuorumError;
 use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
+use crate::outbound_rpc::NO_BYTES;
 use crate::pending_batches::{Incoming, read_incoming};
-use crate::rpc::NO_BYTES;
 use crate::voters::KnownVoters;
 use bytes::Bytes;
 use keld_log::ReadBounds;

@@ -27,9 +27,9 @@ mod state;
 mod stats;
 mod tail_cache;
 mod throttle;
+mod transaction_verification;
 mod transactions;
 mod trim_partial_batch;
-mod verifications;
 
 pub use append::{Append, Appended, CommitBottleneck, Committed};
 pub use cluster_interface::{BrokerStatus, ReplicationContext};
@@ -53,5 +53,5 @@ pub use state::{Leadership, Role};
 pub use stats::{Awaited, PartitionStats};
 pub use tail_cache::TailCaches;
 pub use throttle::{Allowance, RateWindow, ThrottleWindow, Throttled, ThrottledPartitions};
+pub use transaction_verification::{FirstBatch, VerificationGuard};
 pub use transactions::TransactionMarker;
-pub use verifications::{FirstBatch, VerificationGuard};

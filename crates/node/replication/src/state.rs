@@ -15,7 +15,7 @@ use crate::follower_progress::Followers;
 use crate::fsync_batching::Committer;
 use crate::partition::{AckPolicy, Settings};
 use crate::tail_cache::TailCache;
-use crate::verifications::Verifications;
+use crate::transaction_verification::Verifications;
 use keld_env::{Clock, Monotonic};
 use keld_log::PartitionLog;
 use keld_record::Validated;

@@ -11,7 +11,7 @@ use crate::append::{Append, Appended};
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::state::State;
-use crate::verifications::{FirstBatch, VerificationGuard};
+use crate::transaction_verification::{FirstBatch, VerificationGuard};
 use keld_log::{AppendError, AppendOrigin, ProducerInfo};
 use keld_record::{BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnMarker};
 use keld_types::{LeaderEpoch, ProducerEpoch, ProducerId, RequiredAcks};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::definition::Scope;
 use crate::definitions_parser::definition;
 use crate::error::ConfigError;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// A validated client metrics subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]

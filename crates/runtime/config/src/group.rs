@@ -6,7 +6,7 @@ use crate::definition::Scope;
 use crate::definitions_parser::definition;
 use crate::error::ConfigError;
 use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// The group option that lists the client tags for rack-aware assignment in a streams group.
 const STREAMS_TAGS: &str = "streams.rack.aware.assignment.tags";

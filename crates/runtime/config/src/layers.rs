@@ -8,7 +8,7 @@ use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
 use crate::link::{is_of_link, validate_links};
 use crate::node::{NodeConfig, with_node_id};
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::synonyms::{broker_synonyms, listener_base_name};
 

@@ -13,6 +13,7 @@ mod config_providers;
 mod definition;
 mod definitions_parser;
 pub mod describe;
+mod did_you_mean;
 mod docs;
 mod error;
 mod group;
@@ -21,18 +22,17 @@ mod link;
 mod link_credentials;
 mod listener;
 mod node;
-mod overrides;
-mod parsed;
+mod parsed_values;
 mod properties;
 mod removed;
 mod schema_validation;
 mod share_group;
-mod suggest;
 mod support_level;
 mod synonyms;
 mod text_encoding;
 mod tls_sasl;
 mod topic;
+mod topic_overrides;
 mod validator;
 mod value;
 mod voters;
@@ -41,9 +41,11 @@ pub use client_metrics::{ClientMetricsConfig, validate_client_metrics};
 pub use config_providers::{ConfigProviderEnv, resolve};
 pub use definition::{Definition, Importance, Scope, UpdateMode};
 pub use definitions_parser::{DEFINITIONS, definition, definitions_of};
+pub use did_you_mean::meant;
 pub use docs::{DOCUMENT_PATH, render_document};
 pub use error::ConfigError;
 pub use group::{GroupConfig, validate_group_override};
+pub use keld_types::nearest;
 pub use layers::{BrokerLayers, validate_broker_override};
 pub use link::{CARRIED_ACLS, LinkConfig, is_carried_acls, link_option, links_of};
 pub use link_credentials::{redirected_credential, validate_link_files};
@@ -56,13 +58,10 @@ pub use node::{
     RequestLimits, ShareConfig, SocketConfig, StateTopicConfig, StreamsGroupDefaults,
     ThrottleConfig, TopicCreationConfig, TransactionConfig,
 };
-pub use overrides::validate_topic_override;
 pub use properties::{InvalidProperties, Properties};
 pub use removed::removed;
 pub use schema_validation::{SchemaValidation, SubjectNaming};
 pub use share_group::{ShareGroupConfig, ShareOffsetReset};
-pub use keld_types::nearest;
-pub use suggest::meant;
 pub use support_level::{Support, Warning};
 pub use synonyms::{broker_synonyms, group_synonym, topic_synonyms};
 pub use text_encoding::{ByteOrder, InvalidText, Text, UTF_8_MARK};
@@ -73,4 +72,5 @@ pub use tls_sasl::{
 pub use topic::{
     CleanupPolicy, Durability, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
 };
+pub use topic_overrides::validate_topic_override;
 pub use value::{Kind, Value};

@@ -10,10 +10,10 @@ use crate::definition::{Definition, Scope};
 use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
 use crate::listener::HostPort;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
-use keld_types::nearest;
 use crate::tls_sasl::{ConnectionProtection, is_protection};
+use keld_types::nearest;
 
 const PREFIX: &str = "keld.link.";
 

@@ -1,6 +1,6 @@
 //! Per-topic settings for broker-side schema validation.
 
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// A topic's settings for validating produced records against the Schema Registry:
 /// `keld.schema.validation` and the subject name strategies.

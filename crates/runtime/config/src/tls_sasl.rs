@@ -8,7 +8,7 @@ use crate::definition::Scope;
 use crate::definitions_parser::definitions_of;
 use crate::error::ConfigError;
 use crate::listener::SecurityProtocol;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 
 /// The name of the option that lists the allowed OAuth provider URLs. In Kafka this is a Java

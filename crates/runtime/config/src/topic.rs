@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::definition::Scope;
 use crate::definitions_parser::definitions_of;
 use crate::error::ConfigError;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::schema_validation::SchemaValidation;
 use crate::synonyms::topic_synonyms;
 use keld_types::{BrokerId, PartitionIndex};

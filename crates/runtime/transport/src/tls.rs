@@ -10,7 +10,7 @@ mod connector;
 mod error;
 mod keystore;
 mod parameters;
-mod records;
+mod record_framing;
 mod reload;
 mod stream;
 

@@ -4,7 +4,7 @@ mod client;
 mod consumer;
 mod producer;
 mod security;
-mod setting;
+mod setter_macro;
 mod share;
 
 pub use client::ClientBuilder;

@@ -5,29 +5,29 @@
 //! up to `max.poll.interval.ms`. Positions advance when records are returned, and commits store
 //! positions.
 
-mod buffer;
-mod classic;
+mod classic_protocol;
 mod commit;
 mod conditional_append_log;
 mod config;
 mod consumer_protocol;
 mod fetch;
+mod fetch_buffer;
 mod group;
 mod positions;
 mod reconcile;
 mod subscription;
 
-pub(crate) use buffer::Buffer;
 pub use conditional_append_log::{Append, LogRead, SharedLog, StoredBatches};
 pub use config::{
     ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, OffsetAndMetadata, OffsetReset,
     RebalanceEvent,
 };
+pub(crate) use fetch_buffer::Buffer;
 
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};
 use crate::client::Client;
 use crate::error::ClientError;
-use classic::ClassicMember;
+use classic_protocol::ClassicMember;
 use commit::Committer;
 use consumer_protocol::Member;
 use fetch::Fetches;

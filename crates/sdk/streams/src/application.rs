@@ -7,7 +7,7 @@
 
 mod builder;
 mod changelog_reader;
-mod global;
+mod global_tables;
 mod http;
 mod instance_state;
 mod queries;
@@ -22,7 +22,7 @@ pub use settings::{GroupProtocol, Settings, Updates};
 
 use crate::dsl::{Topology, TopologyError};
 use crate::serdes::Data;
-use crate::state::{Counts, StateError};
+use crate::task_state::{Counts, StateError};
 use crate::topology_graph::Plan;
 use futures_util::FutureExt as _;
 use instance_state::Process;
@@ -162,7 +162,7 @@ impl Application {
         if !process.layout.plan.globals.is_empty() {
             let (end, process) = (end.clone(), Arc::clone(&process));
             let task = async move {
-                if let Err(error) = global::follow(process, client).await {
+                if let Err(error) = global_tables::follow(process, client).await {
                     end(Err(error));
                 }
             };

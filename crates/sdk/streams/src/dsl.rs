@@ -4,9 +4,9 @@
 //! internal topic take a name, which identifies their state across topology changes.
 
 mod describe;
-mod foreign_key;
-mod global;
-mod group;
+mod foreign_key_join;
+mod global_tables;
+mod grouped_stream;
 mod join;
 mod process;
 mod stream;
@@ -14,8 +14,8 @@ mod suppress;
 mod table;
 mod windowed;
 
-pub use global::GlobalTable;
-pub use group::{Cogrouped, CogroupedSessions, CogroupedWindows, Grouped};
+pub use global_tables::GlobalTable;
+pub use grouped_stream::{Cogrouped, CogroupedSessions, CogroupedWindows, Grouped};
 pub use process::{Context, ProcessError, Processor};
 pub use stream::Stream;
 pub use table::{GroupedTable, Table};
@@ -23,8 +23,8 @@ pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::forwarding::{Downstream, OperatorFn, Record};
 use crate::serdes::{BadData, Data, Field};
-use crate::state::{SinkId, StoreId};
 use crate::store::StoreOptions;
+use crate::task_state::{SinkId, StoreId};
 use crate::topology_graph::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::window::millis;
 use std::cell::{RefCell, RefMut};

@@ -3,7 +3,7 @@
 //! An operator is a function that takes a task's state and a record and calls its downstream
 //! operators. Records are borrowed, so a record that passes through unchanged is not copied.
 
-use crate::state::{Failure, State};
+use crate::task_state::{Failure, State};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

@@ -3,10 +3,10 @@
 //! A task does no network I/O and reads no clock. Its caller supplies records and the time, and
 //! takes the output records and state changes. Everything since the last commit can be rolled back.
 
-use crate::state::{
+use crate::store::{Changed, Store};
+use crate::task_state::{
     Counts, Failure, Globals, OutputRecord, Source, State, StateError, StoreId, TaskConfig,
 };
-use crate::store::{Changed, Store};
 use crate::topology_graph::{Every, Plan, Punctuation};
 use crate::window::millis;
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 use crate::dsl::{Topology, TopologyError};
 use crate::serdes::{BadData, Data, Field};
-use crate::state::{
+use crate::task::Task;
+use crate::task_state::{
     Counts, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
 };
-use crate::task::Task;
 use crate::topology_graph::{Plan, Topic};
 use crate::window::millis;
 use keld_types::TopicName;

@@ -5,8 +5,8 @@
 
 use crate::forwarding::OperatorResult;
 use crate::serdes::{BadData, Data, encode};
-use crate::state::{GlobalId, SinkId, State, StoreId};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
+use crate::task_state::{GlobalId, SinkId, State, StoreId};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

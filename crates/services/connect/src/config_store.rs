@@ -7,7 +7,7 @@ use keld_pipes::{Change, ConnectorTypes, Refused, State, TOPIC};
 use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use crate::topics::create;
+use crate::output_topics::create;
 
 /// The replication factor of the internal pipe topics, capped at the number of brokers.
 const REPLICAS: usize = 3;

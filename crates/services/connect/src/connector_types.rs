@@ -2,7 +2,7 @@
 
 use keld_pipes::{ConnectorTypes, Kind};
 
-use crate::interface::{SinkKind, Source};
+use crate::connector_traits::{SinkKind, Source};
 use crate::{sinks, sources};
 
 /// All source and sink types, for validating pipe configurations.
@@ -16,7 +16,7 @@ pub const KINDS: ConnectorTypes = ConnectorTypes {
         sources::generate::SOURCE.kind,
     ],
     sinks: &[
-        sinks::table::SINK.kind,
+        sinks::iceberg::SINK.kind,
         sinks::postgres::SINK.kind,
         sinks::opensearch::SINK.kind,
         sinks::file::SINK.kind,
@@ -33,7 +33,7 @@ const SOURCES: [Source; 6] = [
     sources::generate::SOURCE,
 ];
 const SINKS: [SinkKind; 5] = [
-    sinks::table::SINK,
+    sinks::iceberg::SINK,
     sinks::postgres::SINK,
     sinks::opensearch::SINK,
     sinks::file::SINK,

@@ -6,7 +6,7 @@ use keld_pipes::{Item, Pipe, PipeDirection};
 use keld_record::Header;
 use keld_types::TopicName;
 
-use crate::topics::batch_bytes;
+use crate::output_topics::batch_bytes;
 
 /// The maximum length in characters of the error message in a dead-letter record. The message may
 /// quote the failed record.

@@ -19,7 +19,7 @@ use keld_pipes::{Options, Setting, SettingType};
 use keld_transport::timer;
 use tokio::sync::Semaphore;
 
-use crate::interface::{SourceContext, SourceFuture};
+use crate::connector_traits::{SourceContext, SourceFuture};
 use crate::source_writer::WriteError;
 
 /// The setting `source.token` of HTTP-based sources: the bearer token that clients must send.

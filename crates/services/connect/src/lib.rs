@@ -11,17 +11,18 @@
 //! client. `interface` defines what sources and sinks implement.
 
 mod config_store;
+mod connector_traits;
 mod connector_types;
 mod dead_letters;
-mod decoding;
 mod fair_queue;
 mod grpc;
 mod http_server;
-mod interface;
-mod lookups;
+mod lookup_table_loader;
+mod output_topics;
 mod pipe_context;
 mod postgres;
 mod rest;
+mod schema_decoding;
 mod sink_runner;
 mod sinks;
 mod source_offsets;
@@ -30,7 +31,6 @@ mod sources;
 mod status;
 mod supervisor;
 mod task_scope;
-mod topics;
 mod worker;
 mod worker_context;
 
@@ -45,7 +45,7 @@ use keld_pipes::{Item, LookupTables, Pipe, PipeDirection};
 
 /// Loads the current lookup data for a pipe's `enrich` and `convert` transforms.
 pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, String> {
-    lookups::latest(client, pipe).await
+    lookup_table_loader::latest(client, pipe).await
 }
 
 /// Parses `bytes` as sample input for the pipe's source, and returns the records that the source

@@ -17,12 +17,12 @@ use keld_pipes::{Counts, Item, Payload, RestartBackoff};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 
+use crate::connector_traits::{Batch, Sink, SinkError, WriteOutcome};
 use crate::dead_letters::DeadLetter;
-use crate::decoding::decode;
-use crate::interface::{Batch, Sink, SinkError, WriteOutcome};
-use crate::lookups::Lookups;
+use crate::lookup_table_loader::Lookups;
+use crate::output_topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 use crate::pipe_context::{LEAVE_TIMEOUT, PipeContext, join};
-use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
+use crate::schema_decoding::decode;
 
 /// The consumer's poll timeout.
 const POLL: Duration = Duration::from_secs(1);

@@ -2,6 +2,6 @@
 
 pub(crate) mod file;
 pub(crate) mod http;
+pub(crate) mod iceberg;
 pub(crate) mod opensearch;
 pub(crate) mod postgres;
-pub(crate) mod table;

@@ -17,9 +17,9 @@ use keld_types::{PartitionIndex, TopicName, TopicPartition, TransactionalId};
 use serde_json::Value;
 
 use crate::config_store::make_topic;
-use crate::interface::SourceContext;
+use crate::connector_traits::SourceContext;
+use crate::output_topics::RECORD_BYTES_MAX;
 use crate::source_writer::{BATCH_BYTES, EventCounts, TURN_EVENTS};
-use crate::topics::RECORD_BYTES_MAX;
 
 /// The compacted single-partition topic that stores how far each source has read its input.
 const TOPIC: &str = "__keld_pipe_positions";

@@ -22,10 +22,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dead_letters::DeadLetter;
 use crate::fair_queue::FairQueue;
-use crate::lookups::Lookups;
+use crate::lookup_table_loader::Lookups;
+use crate::output_topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 use crate::pipe_context::PipeContext;
 use crate::status::StatusReporter;
-use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 
 /// How long a source's write waits for space in the memory budget, and then again for its records
 /// to be acknowledged. The source's clients typically give up after a minute.

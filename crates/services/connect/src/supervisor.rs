@@ -11,9 +11,9 @@ use keld_transport::timer;
 use keld_types::TopicName;
 use tokio_util::sync::CancellationToken;
 
+use crate::connector_traits::{SinkContext, Source, SourceContext, SourceFuture};
 use crate::connector_types::{sink, source};
-use crate::interface::{SinkContext, Source, SourceContext, SourceFuture};
-use crate::lookups::Lookups;
+use crate::lookup_table_loader::Lookups;
 use crate::pipe_context::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::sink_runner::drain;
 use crate::source_writer::SourceWriter;

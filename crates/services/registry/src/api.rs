@@ -3,7 +3,7 @@
 
 mod compatibility;
 mod configs;
-mod contract;
+mod data_contract;
 mod delete;
 mod find_version;
 mod lookups;

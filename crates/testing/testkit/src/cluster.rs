@@ -5,11 +5,11 @@
 //! condition panic with the reason if they fail.
 
 mod cluster_config;
-mod route;
-mod state;
+mod network_route;
+mod partition_state;
 
 pub use cluster_config::{ClusterPlan, NodePlan};
-pub use state::PartitionState;
+pub use partition_state::PartitionState;
 
 use crate::admin::ask;
 use crate::node::{Broker, CLUSTER_ID, NodeOptions, TestNode};
@@ -21,9 +21,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use keld_wire::Rpc;
 use keld_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use keld_wire::messages::{DescribeQuorumRequest, MetadataRequest};
-use route::Route;
+use network_route::Route;
+use partition_state::{metadata_of, states};
 use rustix::process::Signal;
-use state::{metadata_of, states};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;

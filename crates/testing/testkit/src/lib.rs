@@ -10,7 +10,6 @@
 )]
 
 mod admin;
-mod client;
 mod client_driver;
 mod cluster;
 mod connection;
@@ -18,17 +17,17 @@ mod delivery_checker;
 mod hex;
 mod jvm;
 mod jvm_programs;
+mod kafka_tools;
 mod node;
 mod node_identity;
 mod proxy;
 pub mod setup;
-mod tools;
+mod stock_clients;
 mod virtual_switch;
 mod wait;
 mod workload;
 
 pub use admin::{ask, ask_at};
-pub use client::{CODECS, Client, Serializer, start_browser, start_share_driver};
 pub use client_driver::{Driver, DriverError};
 pub use cluster::{ClusterPlan, NodePlan, PartitionState, TestCluster};
 pub use connection::Connection;
@@ -36,11 +35,12 @@ pub use delivery_checker::{Acknowledged, History, Reading, Received, Sender, Sil
 pub use hex::{from_hex, to_hex};
 pub use jvm::{java, java_with_kafka};
 pub use jvm_programs::Program;
+pub use kafka_tools::{ToolOutput, Tools};
 pub use keld_env::os::free_port;
 pub use node::{Broker, CLUSTER_ID, NodeOptions, SmallDisk, TestNode};
 pub use node_identity::{Member, Roles};
 pub use proxy::{Network, Proxy};
-pub use tools::{ToolOutput, Tools};
+pub use stock_clients::{CODECS, Client, Serializer, start_browser, start_share_driver};
 pub use virtual_switch::{Namespace, in_own_network};
 pub use wait::{eventually, eventually_within, now_ms, try_within};
 pub use workload::{Outcome, Reader, Workload};

@@ -4,9 +4,9 @@
 //! idempotence and otherwise its library's defaults. A consumer reads every partition from the
 //! start. Both only record; [`History`] does the checking.
 
-use crate::client::Client;
 use crate::client_driver::Driver;
 use crate::delivery_checker::{Acknowledged, History, Reading, Received, Sender};
+use crate::stock_clients::Client;
 use crate::wait::eventually_within;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};

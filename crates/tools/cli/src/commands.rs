@@ -16,7 +16,7 @@ mod pipe;
 mod produce;
 mod profile;
 mod role;
-mod rpk;
+mod rpk_hints;
 mod schema;
 mod secure;
 mod topic;
@@ -39,7 +39,7 @@ use keld_ops::arguments::{
     DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name,
 };
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::librdkafka;
+use keld_ops::librdkafka_properties;
 use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 
@@ -198,7 +198,7 @@ impl Connect {
         };
         let mut given = Properties::new();
         add_pairs(&mut given, &self.setting);
-        librdkafka::merge(&[profile, properties(self.command_config.as_deref())?, given])
+        librdkafka_properties::merge(&[profile, properties(self.command_config.as_deref())?, given])
     }
 
     /// The value of a property that was given with `-X`.
@@ -375,7 +375,7 @@ pub(crate) async fn run(terminal: &mut Terminal, env: &Env, words: &[String]) ->
         }
         Err(error) => {
             if error.kind() == ErrorKind::InvalidSubcommand
-                && let Some(command) = rpk::equivalent(words)
+                && let Some(command) = rpk_hints::equivalent(words)
             {
                 terminal.error(format!("error: `keld {}` is not a command", words[1..3].join(" ")));
                 terminal.error(format!("hint: use `{command}`"));
@@ -441,7 +441,7 @@ fn unread_settings(matches: &ArgMatches) -> Vec<String> {
                 .iter()
                 .any(|it| Some(it.0) == matches.subcommand_name() && it.1 == name)
             || is_protection(name)
-            || librdkafka::is_translated(name)
+            || librdkafka_properties::is_translated(name)
     };
     names
         .filter(|name| !is_read(name))

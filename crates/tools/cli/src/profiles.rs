@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use keld_config::Properties;
 
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::files::properties;
+use keld_ops::user_files::properties;
 
 /// The property that marks a production cluster. Kafka's clients ignore it.
 pub(crate) const PRODUCTION: &str = "keld.production";

@@ -3,7 +3,7 @@
 //!
 //! To add one, list it in the `ENDPOINTS` of its area with its parameters and its handler.
 
-mod access;
+mod access_control;
 mod cluster;
 mod configs;
 mod groups;
@@ -15,7 +15,7 @@ mod topics;
 use crate::endpoint::Endpoint;
 
 const AREAS: &[&[Endpoint]] = &[
-    access::ENDPOINTS,
+    access_control::ENDPOINTS,
     cluster::ENDPOINTS,
     configs::ENDPOINTS,
     groups::ENDPOINTS,

@@ -18,8 +18,8 @@ use axum::response::{IntoResponse, Response};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, read_body};
+use keld_ops::common_reports::Done;
 use keld_ops::records::{SchemaEncoding, write_record};
-use keld_ops::report::Done;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};
@@ -33,7 +33,7 @@ use crate::pagination::Pagination;
 use crate::rebalance::{self, MOVES_START, MOVES_STOP};
 use crate::runtime::ConsoleRuntime;
 use crate::sessions::{Session, is_same, secret};
-use crate::{endpoints, records, users};
+use crate::{endpoints, record_streaming, users};
 
 /// The maximum size of a request body in bytes, large enough to republish a record of several
 /// megabytes.
@@ -288,8 +288,11 @@ async fn api(
         }
         ("records", false) => {
             let last = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
-            let request =
-                records::RecordsRequest::of(&params, last, broker_access.advertised.as_deref())?;
+            let request = record_streaming::RecordsRequest::of(
+                &params,
+                last,
+                broker_access.advertised.as_deref(),
+            )?;
             return Ok(request.answer(runtime, caller.client()));
         }
         ("record", true) => caller.write(params).await,

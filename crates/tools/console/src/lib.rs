@@ -16,7 +16,7 @@ mod http;
 mod http_error;
 mod pagination;
 mod rebalance;
-mod records;
+mod record_streaming;
 mod runtime;
 mod search_pool;
 mod sessions;

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use keld_client::Admin;
-use keld_ops::cluster::reassign::ReassignmentPlan;
+use keld_ops::cluster::drain_and_rebalance::ReassignmentPlan;
 use keld_ops::command_error::Failure;
 use keld_ops::shutdown_signal::{Stop, Stopper};
 use keld_ops::text::shell_quote;

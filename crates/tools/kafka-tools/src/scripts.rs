@@ -28,7 +28,7 @@ mod metadata_shell;
 mod performance;
 mod reassign_partitions;
 mod replica_verification;
-mod reset;
+mod reset_offsets;
 mod share_groups;
 mod streams_application_reset;
 mod streams_groups;
@@ -44,7 +44,7 @@ pub use console_producer::{compression, producer_config};
 pub use console_share_consumer::{apply_share_settings, take_no_more_than};
 pub use dump_log::dump_files;
 use keld_env::Env;
-pub use reset::parse_datetime;
+pub use reset_offsets::parse_datetime;
 
 use crate::options::{CommandSpec, OptionSpec, Options, Short, command_help, flag};
 use keld_ops::command_error::{Failure, Outcome};

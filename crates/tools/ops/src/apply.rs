@@ -2,8 +2,8 @@
 
 mod change;
 mod cluster;
-mod desired;
-mod names;
+mod desired_state;
+mod file_names;
 mod pipes;
 mod plan;
 mod prunable_resources;
@@ -20,13 +20,13 @@ use serde::{Serialize, Serializer};
 
 use self::change::{Change, Setting};
 use self::cluster::TargetCluster;
-use self::desired::DesiredState;
+use self::desired_state::DesiredState;
 pub use self::plan::PlanOptions;
 use self::plan::{Plan, plan};
 use crate::command_error::{Failure, Outcome};
+use crate::embedded_schema_registry::SchemaRegistry;
 use crate::pipes::Pipes;
 use crate::progress_reporter::Monitor;
-use crate::registry::SchemaRegistry;
 
 /// The displayable description of one change that `keld apply` makes to a cluster. It never
 /// contains secrets.

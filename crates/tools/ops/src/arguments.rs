@@ -13,7 +13,7 @@ use keld_types::TopicName;
 use regex::Regex;
 
 use crate::command_error::Failure;
-pub use crate::files::properties;
+pub use crate::user_files::properties;
 
 /// The default bootstrap server.
 pub const DEFAULT_BOOTSTRAP: &str = "localhost:9092";

@@ -1,11 +1,11 @@
 //! Cluster operations: descriptions, health checks, draining and rebalancing.
 
-mod execute;
+pub mod drain_and_rebalance;
+mod execute_reassignment;
 pub mod health;
 pub mod info;
-mod plan;
-pub mod reassign;
+mod placement_plan;
 pub mod reassignments;
 mod snapshot;
 
-pub use self::execute::ExecutionReport;
+pub use self::execute_reassignment::ExecutionReport;

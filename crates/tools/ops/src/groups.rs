@@ -4,9 +4,9 @@ mod dead_letters;
 mod explain;
 mod group_types;
 mod lag;
-mod progress;
+mod lag_sampling;
 mod redrive;
-mod reset;
+mod reset_offsets;
 
 use keld_client::Admin;
 use keld_types::{GroupId, TopicPartition};
@@ -20,7 +20,7 @@ pub use self::lag::{
     GroupLag, GroupListing, LagOptions, OffsetLag, OffsetLags, PartitionLag, describe, lag, list,
 };
 pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
-pub use self::reset::{
+pub use self::reset_offsets::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
 };
 use crate::command_error::Failure;

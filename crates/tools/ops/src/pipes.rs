@@ -18,7 +18,7 @@ pub use self::status::{
 };
 pub use self::transform_preview::{Trace, TraceStep, trace};
 use crate::command_error::Failure;
-use crate::report::Done;
+use crate::common_reports::Done;
 use crate::text::shell_quote;
 
 /// How long `create` waits for a new pipe (built-in connector) to start or fail.

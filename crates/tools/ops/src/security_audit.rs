@@ -16,8 +16,8 @@ use serde::Serialize;
 
 pub use self::rules::{Finding, Level};
 use crate::command_error::Failure;
-use crate::files::properties;
 use crate::text::shell_quote;
+use crate::user_files::properties;
 
 /// The findings of a security audit, each with the brokers that it applies to.
 type Findings = BTreeMap<Finding, Vec<String>>;

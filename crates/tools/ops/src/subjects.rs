@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::command_error::Failure;
-use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
+use crate::embedded_schema_registry::{RegistryRefusal, SchemaRegistry, ask};
 
 /// A schema format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,8 +6,8 @@
 //! the brokers enforce its ACLs.
 
 mod dry_run;
+mod embedded_format;
 mod error;
-mod format;
 mod json;
 mod lookup;
 mod openapi;

@@ -8,5 +8,5 @@ mod key_value_serialization;
 pub(crate) mod lags;
 pub(crate) mod partitions;
 pub(crate) mod produce;
-mod resource;
+mod response_envelope;
 pub(crate) mod topics;

@@ -11,9 +11,9 @@
 //! Every link to a node is conditional on `BUDGET_KEYWORD`, which bounds the validation.
 
 use super::Draft;
-use super::check::{Shape, is_metaschema, shape_of};
 use super::ref_resolution::{Node, REFERENCE_KEYWORDS};
-use super::unevaluated::check_depth;
+use super::schema_validity::{Shape, is_metaschema, shape_of};
+use super::unevaluated_depth_limit::check_depth;
 use super::validate::{BUDGET_KEYWORD, portable_pattern, to_value};
 use crate::SchemaError;
 use crate::json::Json;

@@ -1,8 +1,8 @@
 //! Finds subschemas that a new version has not changed. They are compatible without a comparison,
 //! however many alternatives they have.
 
-use super::check::{Shape, is_metaschema, shape_of};
 use super::ref_resolution::{Node, REFERENCE_KEYWORDS};
+use super::schema_validity::{Shape, is_metaschema, shape_of};
 use crate::json::Json;
 use std::collections::BTreeSet;
 

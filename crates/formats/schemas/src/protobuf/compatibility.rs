@@ -1,6 +1,6 @@
 //! Protobuf compatibility. Fields are matched by number and compared by wire encoding, not by name.
 
-use super::names::{MapType, Names, ResolvedType, within};
+use super::name_resolution::{MapType, Names, ResolvedType, within};
 use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema};
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,10 +4,10 @@
 //! types from indirect imports. Each file is therefore printed in a strict spelling first. The
 //! printed text is as shallow as the parser's limits allow, which bounds the compiler's recursion.
 
-use super::names::{Names, within};
+use super::name_resolution::{Names, within};
 use super::{
-    Definition, Extend, Field, FieldType, File, Import, Label, ProtoOption, Value, builtin,
-    print_schema, tags,
+    Definition, Extend, Field, FieldType, File, Import, Label, ProtoOption, Value, print_schema,
+    tags, well_known_types,
 };
 use crate::SchemaError;
 use prost_reflect::FileDescriptor;
@@ -36,7 +36,7 @@ pub(super) fn compile(
     names: &Names,
 ) -> Result<FileDescriptor, SchemaError> {
     let mut extensions = BTreeSet::new();
-    let meta = builtin::file(builtin::META);
+    let meta = well_known_types::file(well_known_types::META);
     for file in imports.iter().map(|import| &*import.file).chain([file]).chain(meta.as_deref()) {
         collect_extensions(&file.extends, &file.types, &mut extensions);
     }
@@ -58,10 +58,10 @@ fn compile_with(
     imports: &[Import],
     rewriter: Rewriter<'_>,
 ) -> Result<FileDescriptor, SchemaError> {
-    let is_builtin = |path: &str| builtin::file(path).is_some();
+    let is_builtin = |path: &str| well_known_types::file(path).is_some();
     let mut visible: Vec<String> =
         imports.iter().map(|import| import.path.clone()).filter(|path| is_builtin(path)).collect();
-    let mut index = File { imports: vec![builtin::META.to_owned()], ..File::default() };
+    let mut index = File { imports: vec![well_known_types::META.to_owned()], ..File::default() };
     let mut sources = BTreeMap::new();
     let files = imports.iter().map(|import| (import.path.as_str(), &*import.file));
     for (path, file) in files.chain([(ROOT, file)]) {
@@ -76,8 +76,10 @@ fn compile_with(
         sources.insert(path.to_owned(), print_schema::text(&strict));
         index.imports.push(path.to_owned());
     }
-    if let Some(meta) = builtin::file(builtin::META) {
-        sources.entry(builtin::META.to_owned()).or_insert_with(|| print_schema::text(&meta));
+    if let Some(meta) = well_known_types::file(well_known_types::META) {
+        sources
+            .entry(well_known_types::META.to_owned())
+            .or_insert_with(|| print_schema::text(&meta));
     }
     remove_duplicate_imports(&mut index);
     sources.insert(INDEX.to_owned(), print_schema::text(&index));
@@ -143,7 +145,7 @@ impl Rewriter<'_> {
             service.methods.iter_mut().for_each(|method| self.options(&mut method.options));
         }
         if self.uses_meta {
-            file.imports.push(builtin::META.to_owned());
+            file.imports.push(well_known_types::META.to_owned());
         }
         file
     }

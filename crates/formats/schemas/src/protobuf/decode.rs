@@ -9,7 +9,7 @@
 //!
 //! The plain form is a released output format, and works for files that `protoc` rejects.
 
-use super::names::{Names, ResolvedType, within};
+use super::name_resolution::{Names, ResolvedType, within};
 use super::wire::{Malformed, Raw, fields};
 use super::{Definition, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
 use crate::SchemaError;

@@ -6,7 +6,7 @@
 //! `prost-reflect` cannot write that, and encodes only the JSON forms that are specific to the
 //! standard mapping: well-known types and extensions.
 
-use super::names::{ResolvedType, within};
+use super::name_resolution::{ResolvedType, within};
 use super::wire::Writer;
 use super::{Field, FieldType, Label, Message, ProtobufSchema, Value, camel_case, json_mapping};
 use crate::SchemaError;

@@ -9,7 +9,7 @@
 //!
 //! Unknown fields are skipped.
 
-use super::names::{Names, ResolvedType};
+use super::name_resolution::{Names, ResolvedType};
 use super::wire::{Malformed, take, varint};
 use super::{Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
 use crate::SchemaError;

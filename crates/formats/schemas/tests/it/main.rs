@@ -4,9 +4,9 @@
 
 mod canonical;
 mod compatibility_cases;
-mod data;
+mod encode_decode;
 mod json_schema;
 mod malformed_schemas;
-mod properties;
+mod property_tests;
 mod protobuf;
 mod tags;

@@ -8,9 +8,9 @@
 //! Lock order: shard, then partition. The append is the only I/O under a shard's mutex.
 
 mod append;
-mod cluster;
 mod common;
 mod load;
+mod metadata_view;
 mod shard;
 mod shards;
 mod timer;
@@ -26,7 +26,6 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::security::authorizer::Access;
-use cluster::{Metadata, TopicsVersion};
 use keld_config::NodeConfig;
 use keld_coordinator::{
     Assignor, CoordinatorConfig, GroupShard, Now, ReplyToken, RequestContext as CoordinatorContext,
@@ -35,6 +34,7 @@ use keld_coordinator::{
 use keld_metadata::{Feature, LoadedDelta};
 use keld_security::acl::{AclOperation, Action, ResourceType};
 use keld_types::{ErrorCode, PartitionIndex, TopicName};
+use metadata_view::{Metadata, TopicsVersion};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;

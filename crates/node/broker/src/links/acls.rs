@@ -11,8 +11,8 @@ mod plan;
 mod resource_listing;
 mod resource_name_sets;
 
+use super::broker_handles::Shared;
 use super::link::Link;
-use super::shared::Shared;
 use super::source::Source;
 use keld_config::{CARRIED_ACLS, is_carried_acls, link_option, links_of};
 use keld_controller::{Command, Reply};

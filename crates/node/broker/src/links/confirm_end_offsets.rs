@@ -3,8 +3,8 @@
 //! Each round asks every source broker for metadata, and each source leader for its log end offset.
 //! [`SourceViews::confirm`] decides which of those offsets count.
 
+use super::broker_handles::Shared;
 use super::link::Link;
-use super::shared::Shared;
 use super::source;
 use futures_util::future::join_all;
 use keld_client::Client;

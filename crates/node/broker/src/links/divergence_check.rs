@@ -5,8 +5,8 @@
 //! written to again. The check samples up to three batches: the last local one, the last one that the
 //! epochs say is shared, and the first one.
 
+use super::broker_handles::Shared;
 use super::link::Link;
-use super::shared::Shared;
 use super::source;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};

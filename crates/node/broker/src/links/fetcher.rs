@@ -1,10 +1,10 @@
 //! The fetcher task of a link. There is one for each source broker that leads a partition mirrored
 //! here, with one request in flight.
 
+use super::broker_handles::Shared;
 use super::divergence_check;
 use super::link::{Link, NextFetch};
 use super::partition_fetch_state::PartitionFetch;
-use super::shared::Shared;
 use super::source::{self, FetchPosition};
 use crate::data_plane::replicas::fetchers::session::{self, Session};
 use futures_util::stream::{self, StreamExt};

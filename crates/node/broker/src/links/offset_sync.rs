@@ -7,13 +7,13 @@
 mod consumers;
 mod eligible_mirrors;
 mod listing;
-mod offsets;
-mod pass;
+mod offset_bounds;
+mod pass_context;
 mod plan;
 mod shares;
 
+use super::broker_handles::Shared;
 use super::link::Link;
-use super::shared::Shared;
 use super::source::Source;
 use crate::controller_client::OFFSETS_TOPIC;
 use eligible_mirrors::Mirrors;
@@ -22,7 +22,7 @@ use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::{GroupProblem, NameFilter};
 use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
 use listing::GroupKind;
-use pass::{Pass, Visit};
+use pass_context::{Pass, Visit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -3,8 +3,8 @@
 //! Both start from the cluster metadata, not from the fetchers, so a partition that is not being
 //! fetched appears with unknown lag instead of disappearing.
 
+use super::broker_handles::Shared;
 use super::link::Link;
-use super::shared::Shared;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_links::{Lag, Marks, PartitionReport, Report};
 use keld_types::{BrokerId, TopicName};

@@ -3,8 +3,8 @@
 //! A request that is not slow costs one clock read, two additions and two comparisons. The
 //! breakdown is derived on demand from timestamps that waiting handlers already have ([`WaitKind`]).
 
-mod latency;
-mod traces;
+mod latency_histogram;
+mod trace_span_buffer;
 mod wait_times;
 
 use crate::common::node_context::NodeContext;
@@ -13,13 +13,13 @@ use keld_diagnostics::{LatencyBreakdown, Request, SLOW_MIN, SlowRequest, SlowReq
 use keld_env::Monotonic;
 use keld_types::{TopicId, Uuid};
 use keld_wire::{ApiKey, Response};
-pub(crate) use latency::{BUCKETS, Latency};
+pub(crate) use latency_histogram::{BUCKETS, Latency};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-pub(crate) use traces::{FirstRange, TracedBatch, Traces};
+pub(crate) use trace_span_buffer::{FirstRange, TracedBatch, Traces};
 pub(crate) use wait_times::WaitKind;
 
 /// Maximum slow-request log lines per second. More logging would slow requests further.
@@ -163,9 +163,10 @@ impl RequestTimer<'_> {
                 request_metrics.log(&request);
             }
             if is_traced {
-                request_metrics
-                    .traces
-                    .add(request.clone(), response.and_then(|it| traces::place(it, file)));
+                request_metrics.traces.add(
+                    request.clone(),
+                    response.and_then(|it| trace_span_buffer::place(it, file)),
+                );
             }
             if is_slow {
                 request_metrics.keep(api, request);

@@ -4,8 +4,8 @@
 //! They add no cost to requests. Existing state is sampled once a minute (`history`) or on demand
 //! (`profiler`).
 
-mod history;
-mod profiler;
+mod metric_history;
+mod wait_profiler;
 
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;

@@ -1,7 +1,7 @@
 //! Checks every API, at every version and on both listener types, against every kind of ACL. The
 //! oracle evaluates the ACLs one by one.
 
-mod duplicates;
+mod duplicate_topics;
 mod link_acls;
 mod links;
 mod requests;

@@ -3,12 +3,12 @@
 
 mod audit;
 mod dedicated_controller;
-mod disks;
+mod disk_loss;
 mod failover;
+mod follower_fetching;
 mod idle_partitions;
 mod lease;
 mod list_offsets;
-mod racks;
 mod registration;
 mod replication;
 mod throttles;

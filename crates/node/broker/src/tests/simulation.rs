@@ -5,14 +5,13 @@
 //! partitions, slow and failing disks, and clock jumps. Idempotent producers with `acks=all` and
 //! consumers run throughout. Every fifth seed adds transactional producers ([`transactional_producers`]), and
 //! every twenty-fifth a second cluster that mirrors this one ([`mirror`]). The invariants
-//! ([`checks`]) are checked every 10 simulated milliseconds. At the end all faults are healed, the
+//! ([`replication_invariants`]) are checked every 10 simulated milliseconds. At the end all faults are healed, the
 //! cluster must converge, and every record is read back. [`links`] is a second simulation, of two
 //! clusters.
 //!
 //! `KELD_SIM_SEEDS` is the number of seeds and `KELD_SIM_BASE` the first. `KELD_SIM_SEED` runs one
 //! alone.
 
-mod checks;
 mod clients;
 mod disk_and_clock;
 #[cfg(debug_assertions)]
@@ -21,6 +20,7 @@ mod links;
 mod metadata_log;
 mod mirror;
 mod nodes;
+mod replication_invariants;
 mod run;
 mod seeded_config;
 mod transactional_producers;

@@ -4,9 +4,9 @@
 //! partitions, and returns the member epoch as the generation. SyncGroup returns the assignment.
 //! Heartbeat tells the member to rejoin when it has to reconcile.
 
+use super::classic_protocol_codec::{CONSUMER, by_id, read_subscription, write_assignment};
 use super::epoch_update::{HeartbeatMember, Outcome};
 use super::member::{ClassicMember, Member, MemberInfo, MemberState};
-use super::protocol::{CONSUMER, by_id, read_subscription, write_assignment};
 use super::request_context::{GroupContext, GroupError};
 use crate::request::RequestContext;
 use bytes::Bytes;

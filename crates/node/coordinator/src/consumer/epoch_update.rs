@@ -3,7 +3,7 @@
 
 use super::GroupContext;
 use super::member::{CurrentAssignment, MemberInfo, MemberState, OwnedPartitions};
-use super::projected_members::ProjectedMembers;
+use super::members_after_request::ProjectedMembers;
 use super::reconcile::Reconciliation;
 use super::record::{self, GroupEpoch};
 use super::regex_subscription::{Pattern, compile, match_topics};

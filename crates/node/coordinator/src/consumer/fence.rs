@@ -1,6 +1,6 @@
 //! Removes members that leave, time out or are removed by an administrator.
 
-use super::projected_members::ProjectedMembers;
+use super::members_after_request::ProjectedMembers;
 use super::record::{self, AssignmentEpoch, GroupEpoch};
 use super::request_context::GroupContext;
 use super::{ConsumerGroup, member::MemberInfo};

@@ -4,8 +4,10 @@
 //! members keep their partitions and are told to rejoin on their next heartbeat. The group is
 //! downgraded when the last such member leaves, or a static classic member replaces it.
 
+use super::classic_protocol_codec::{
+    CONSUMER, read_assignment, read_subscription, write_assignment,
+};
 use super::member::{ClassicMember, CurrentAssignment, MemberInfo, MemberState};
-use super::protocol::{CONSUMER, read_assignment, read_subscription, write_assignment};
 use super::record::{self, AssignmentEpoch, ConsumerRecord, GroupEpoch};
 use super::request_context::GroupContext;
 use crate::assignor::Assignment;

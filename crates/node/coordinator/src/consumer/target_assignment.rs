@@ -2,7 +2,7 @@
 
 use super::GroupContext;
 use super::member::MemberInfo;
-use super::projected_members::ProjectedMembers;
+use super::members_after_request::ProjectedMembers;
 use super::record::{self, AssignmentEpoch};
 use crate::assignor::{Assignment, Assignor, Subscriber, is_due_again};
 use crate::record::CoordinatorRecord;

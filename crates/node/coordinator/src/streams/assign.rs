@@ -5,7 +5,7 @@ use super::record::{self, AssignmentEpoch};
 use super::request_context::GroupContext;
 use super::sticky::{self, Worker};
 use super::task::Tasks;
-use super::topics::ResolvedTopology;
+use super::topic_resolution::ResolvedTopology;
 use crate::assignor::is_due_again;
 use crate::record::CoordinatorRecord;
 use keld_types::MemberId;
@@ -89,7 +89,7 @@ impl GroupContext<'_> {
         };
         let mut records = Vec::new();
         if group.group_epoch() > group.assignment_epoch()
-            && let Ok(found) = super::topics::find(topology, self.cluster)
+            && let Ok(found) = super::topic_resolution::find(topology, self.cluster)
         {
             self.assign(None, &found, group.group_epoch(), &mut records);
         }

@@ -5,9 +5,9 @@ use super::reconcile::Reconciliation;
 use super::record::{self, GroupEpoch};
 use super::request_context::GroupContext;
 use super::task::{HeldTasks, Task, TaskOwners, TaskSet, Tasks, by_subtopology};
-use super::topics::ResolvedTopology;
+use super::topic_resolution::ResolvedTopology;
 use super::topology::{Topology, inputs, to_stored};
-use super::{STATIC_LEAVE_EPOCH, SoftState, topics};
+use super::{STATIC_LEAVE_EPOCH, SoftState, topic_resolution};
 use crate::consumer::GroupError;
 use crate::record::CoordinatorRecord;
 use crate::request::RequestContext;
@@ -283,7 +283,7 @@ impl GroupContext<'_> {
             Some((seen, found)) if *seen == version && !is_first => return Ok(Arc::clone(found)),
             Some(_) | None => {}
         }
-        let found = Arc::new(topics::find(topology, self.cluster)?);
+        let found = Arc::new(topic_resolution::find(topology, self.cluster)?);
         soft_state.topics = (!is_first).then(|| (version, Arc::clone(&found)));
         Ok(found)
     }

@@ -3,7 +3,7 @@
 //! placed on other processes than the active task.
 
 use super::task::{ActiveTasks, Task, TaskOffsets, TaskSet, Tasks};
-use super::topics::Subtopology;
+use super::topic_resolution::Subtopology;
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,11 +4,11 @@
 //! the state it was based on is committed. A request thus builds on an uncommitted change where
 //! Kafka would briefly return `CONCURRENT_TRANSACTIONS`.
 
+use super::add_partitions::{AddPartitions, add, verify};
 use super::background_schedule::Deadlines;
 use super::config::TransactionConfig;
-use super::end::{EndTransaction, end};
+use super::end_txn::{EndTransaction, end};
 use super::init_producer_id::{Initialize, initialize};
-use super::partitions::{AddPartitions, add, verify};
 use super::pending_markers::{EndedTransaction, PendingMarkers};
 use super::record;
 use super::replies::{TransactionReply, TransactionStep};

@@ -13,12 +13,12 @@ use super::filter::{
 };
 use super::key_map::{KeyMap, NewestRecord};
 use super::options::{CompactOptions, CompactStats, Step};
-use super::output::{SegmentWriter, open, suffixed_path};
 use super::plan::{CompactionPlan, SourceSegment};
 use super::reader::BatchReader;
 use super::records::take_record;
 use super::retained_offsets::RetainedOffsets;
 use super::segment_groups::{SegmentSizes, group};
+use super::segment_writer::{SegmentWriter, open, suffixed_path};
 use super::swap::{CleanedSegment, SwapStep};
 use super::transactions::Transactions;
 use crate::config::LogConfig;

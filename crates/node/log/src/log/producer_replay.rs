@@ -8,7 +8,7 @@ use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::index::{self, Index, OffsetEntry};
 use crate::producers::{BatchMetadata, Marker, ProducerAppend, ProducerChecks, RecentBatches};
-use crate::scan::{HeaderScan, ScanError, scan_window};
+use crate::segment_scan::{HeaderScan, ScanError, scan_window};
 use bytes::Bytes;
 use keld_record::{BatchError, BatchHeader, ControlRecord, EndTxnMarker, RecordBatch};
 use keld_types::{Offset, ProducerEpoch, ProducerId};

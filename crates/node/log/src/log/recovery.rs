@@ -10,8 +10,10 @@ use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::checkpoint;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
-use crate::scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError, crc_matches, scan_window};
 use crate::segment::Segment;
+use crate::segment_scan::{
+    HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError, crc_matches, scan_window,
+};
 use keld_env::File;
 use keld_record::{BatchError, BatchHeader, HEADER_LENGTH};
 use keld_types::{LeaderEpoch, Offset};

@@ -1,7 +1,7 @@
 //! Segment rolling: seals the active segment and creates the next one.
 
 use super::PartitionLog;
-use super::unsynced::SealedFiles;
+use super::unsynced_writes::SealedFiles;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::index::{self, Index, IndexEntry, OffsetEntry, TimeEntry};

@@ -4,8 +4,8 @@ use super::PartitionLog;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::index::{self, Index, TimeEntry};
-use crate::scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError};
 use crate::segment::MaxTimestamp;
+use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError};
 use keld_record::{BatchHeader, Record};
 use keld_types::{LeaderEpoch, Offset};
 

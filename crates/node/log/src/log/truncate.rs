@@ -6,8 +6,8 @@
 use super::PartitionLog;
 use crate::error::LogError;
 use crate::index::Index;
-use crate::scan::LOOKUP_WINDOW;
 use crate::segment::Segment;
+use crate::segment_scan::LOOKUP_WINDOW;
 use keld_types::Offset;
 
 impl PartitionLog {

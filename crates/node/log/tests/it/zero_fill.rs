@@ -1,6 +1,6 @@
 //! Tests of zero-fill: which logs qualify, its removal, and crash safety.
 
-use crate::descriptors::open_nth;
+use crate::file_descriptors::open_nth;
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
 use keld_log::{LogConfig, LogDirectory, PartitionLog};

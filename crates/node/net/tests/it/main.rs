@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test's helper fails by panicking")]
 
 mod cold_reads;
-mod descriptors;
-mod memory;
+mod file_descriptors;
 mod server;
 mod slow_producers;
+mod stalled_clients;
 mod worker_affinity;

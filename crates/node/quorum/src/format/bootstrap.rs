@@ -1,7 +1,7 @@
 //! The initial feature levels of a new cluster.
 
 use super::error::StorageError;
-use super::request::FormatRequest;
+use super::options::FormatRequest;
 use keld_config::NodeConfig;
 use keld_metadata::{Feature, FeatureLevel, MetadataRecord, MetadataVersion, VersionedRecord};
 use keld_wire::Str;

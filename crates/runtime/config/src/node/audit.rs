@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// The settings of an enabled audit log.
 #[derive(Clone, PartialEq, Eq, Debug)]

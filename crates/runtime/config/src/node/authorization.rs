@@ -1,7 +1,7 @@
 //! Authorizer settings.
 
 use crate::error::ConfigError;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::support_level::Warning;
 use keld_types::Principal;

@@ -1,7 +1,7 @@
 //! Log cleaner settings, for topics with `cleanup.policy=compact`.
 
 use crate::error::ConfigError;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// Log compaction settings (`log.cleaner.*`).
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -12,11 +12,11 @@ use super::sections::{
 use crate::config_providers::{advice as advice_on_variable, is_provider_option, variable};
 use crate::definition::Scope;
 use crate::definitions_parser::{definition, definitions_of};
+use crate::did_you_mean::meant;
 use crate::error::ConfigError;
-use crate::parsed::{Parsed, normal_form};
+use crate::parsed_values::{Parsed, normal_form};
 use crate::properties::Properties;
 use crate::removed::removed;
-use crate::suggest::meant;
 use crate::support_level::{Support, Warning};
 use crate::synonyms::listener_base_name;
 use crate::tls_sasl::{TLS_VERSIONS, is_built_in, is_obsolete_tls, is_protection};

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use crate::error::ConfigError;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::text_encoding::is_invisible;
 
 /// A node's log and metadata directories.

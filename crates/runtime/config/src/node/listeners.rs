@@ -8,7 +8,7 @@ use super::quorum::QuorumConfig;
 use super::roles::ProcessRoles;
 use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName, SecurityProtocol, parse_listeners};
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";

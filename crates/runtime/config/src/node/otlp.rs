@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::tls_sasl::Secret;
 

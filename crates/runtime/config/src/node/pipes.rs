@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::error::ConfigError;
 use crate::listener::SecurityProtocol;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::tls_sasl::{ListenerSecurityOptions, SslOptions};
 

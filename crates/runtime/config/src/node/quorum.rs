@@ -6,7 +6,7 @@ use keld_types::BrokerId;
 
 use crate::error::ConfigError;
 use crate::listener::HostPort;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::voters::{parse_bootstrap_servers, parse_voters};
 
 /// The KRaft quorum's members and timeouts.

@@ -1,6 +1,6 @@
 //! The measurement windows of client quotas.
 
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// The sampling windows over which quotas are measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

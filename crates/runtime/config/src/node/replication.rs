@@ -1,6 +1,6 @@
 //! Settings for replication, broker heartbeats and replication throttles.
 
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 
 /// The option that selects the replica from which consumers fetch.
 pub(super) const REPLICA_SELECTOR: &str = "replica.selector.class";

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::listeners::parse_map;
 use crate::error::ConfigError;
 use crate::listener::{HostPort, SecurityProtocol};
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::support_level::Warning;
 use crate::synonyms::listener_base_name;

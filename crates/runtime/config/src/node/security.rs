@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::listeners::Listeners;
 use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName, SecurityProtocol};
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::support_level::Warning;
 use crate::tls_sasl::{

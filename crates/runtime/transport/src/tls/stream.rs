@@ -5,7 +5,7 @@
 //! therefore buffered, and backpressure works as it does without TLS.
 
 use super::error::to_io_error;
-use super::records::RecordTracker;
+use super::record_framing::RecordTracker;
 use bytes::{Buf as _, BytesMut};
 use keld_env::{File, Monotonic, Stream, Tuning};
 use rustls::Connection;

@@ -1,7 +1,7 @@
 //! The builder of a [`Client`].
 
 use super::security::{Sasl, Tls, protection};
-use super::setting::{check_durations, require, setters};
+use super::setter_macro::{check_durations, require, setters};
 use crate::client::Client;
 use crate::config::{ClientConfig, parse_addresses};
 use crate::error::ClientError;

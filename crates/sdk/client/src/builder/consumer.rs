@@ -1,6 +1,6 @@
 //! The builder of a [`Consumer`].
 
-use super::setting::{check_durations, check_fetch, check_id, require, setters};
+use super::setter_macro::{check_durations, check_fetch, check_id, require, setters};
 use crate::assignor::Assignor;
 use crate::client::Client;
 use crate::consumer::{Consumer, ConsumerConfig, GroupProtocol, OffsetReset};

@@ -1,6 +1,6 @@
 //! The builders of a [`Producer`] and a [`TransactionalProducer`].
 
-use super::setting::{check_durations, check_id, require, setters};
+use super::setter_macro::{check_durations, check_id, require, setters};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::producer::{Producer, ProducerConfig};

@@ -1,6 +1,6 @@
 //! The builder of a [`ShareConsumer`].
 
-use super::setting::{check_fetch, check_id, setters};
+use super::setter_macro::{check_fetch, check_id, setters};
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::share::{ShareConsumer, ShareConsumerConfig};

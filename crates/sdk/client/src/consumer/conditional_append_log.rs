@@ -5,7 +5,7 @@
 //! and a retry at the same offset cannot duplicate the records.
 
 use super::ConsumerRecord;
-use super::buffer::{AbortedRange, Buffer};
+use super::fetch_buffer::{AbortedRange, Buffer};
 use crate::client::Client;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};

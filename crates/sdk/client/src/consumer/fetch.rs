@@ -6,7 +6,7 @@
 //! would stall. For the same reason, a partition that the in-flight fetch does not cover (after a
 //! seek, resume or assignment) is fetched on a second connection once its buffer is empty.
 
-use super::buffer::{AbortedRange, Buffer};
+use super::fetch_buffer::{AbortedRange, Buffer};
 use super::{Consumer, ConsumerRecord};
 use crate::client::Client;
 use crate::config::in_ms;

@@ -1,7 +1,7 @@
 //! A consumer's group membership, independent of the group protocol.
 
 use super::GroupMetadata;
-use super::classic::{ClassicMember, Joined};
+use super::classic_protocol::{ClassicMember, Joined};
 use super::commit::{Committer, commit};
 use super::consumer_protocol::Member;
 use crate::admin::GroupOffset;

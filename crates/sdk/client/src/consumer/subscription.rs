@@ -1,6 +1,6 @@
 //! The consumer's subscription handling: metadata refresh, rejoining and assignment changes.
 
-use super::classic::{ClassicMember, Joined};
+use super::classic_protocol::{ClassicMember, Joined};
 use super::group::Group;
 use super::{Consumer, PartitionState, RebalanceEvent, Subscription};
 use crate::error::ClientError;

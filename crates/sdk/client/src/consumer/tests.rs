@@ -1,6 +1,6 @@
 //! Tests of the fetch buffer: returned and skipped records, and the resulting position.
 
-use super::buffer::{AbortedRange, Buffer};
+use super::fetch_buffer::{AbortedRange, Buffer};
 use bytes::{Bytes, BytesMut};
 use keld_record::{BatchBuilder, BatchProducer, Compression, EndTxnMarker, Record};
 use keld_types::{

@@ -1,6 +1,6 @@
 //! Connection tests: version negotiation, malformed responses and unresponsive brokers.
 
-use crate::fake::{FakeBroker, HOST, PORT};
+use crate::fake_broker::{FakeBroker, HOST, PORT};
 use keld_client::{Client, ClientConfig, ClientError, parse_addresses};
 use keld_env::sim::Simulation;
 use keld_env::{Address, Env};

@@ -1,7 +1,7 @@
 //! Consumer tests, with manual assignment and with groups.
 
 use crate::connecting::config;
-use crate::fake::FakeBroker;
+use crate::fake_broker::FakeBroker;
 use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, OffsetReset, OffsetSpec,
     RebalanceEvent,

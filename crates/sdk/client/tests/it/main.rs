@@ -4,7 +4,7 @@ mod builders;
 mod connecting;
 mod consuming;
 mod examples;
-mod fake;
+mod fake_broker;
 mod group_protocol;
 mod producing;
 mod transacting;

@@ -1,7 +1,7 @@
 //! Producer tests: ordering and idempotence under broker and network faults.
 
 use crate::connecting::config;
-use crate::fake::{FakeBroker, Fault, HOST};
+use crate::fake_broker::{FakeBroker, Fault, HOST};
 use keld_client::{Client, ClientConfig, ClientError, Producer, ProducerConfig, ProducerRecord};
 use keld_env::sim::{Process, Simulation};
 use keld_record::Compression;

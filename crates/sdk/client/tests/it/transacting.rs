@@ -1,7 +1,7 @@
 //! Tests of both transaction protocols: committed records appear once, and aborted ones never.
 
 use crate::connecting::config;
-use crate::fake::{FakeBroker, Fault};
+use crate::fake_broker::{FakeBroker, Fault};
 use keld_client::{
     Client, GroupMetadata, OffsetAndMetadata, ProducerConfig, ProducerRecord, TransactionConfig,
     TransactionError, TransactionalProducer,

@@ -14,7 +14,7 @@ use super::instance_state::{KeySelection, QueryRow};
 use super::queries::{QueryError, QueryRouter, QueryTarget};
 use super::topic_layout::{SubtopologyLayout, TaskId};
 use crate::serdes::{BadData, from_hex, to_hex};
-use crate::state::StoreId;
+use crate::task_state::StoreId;
 use crate::topology_graph::Types;
 use axum::Router;
 use axum::extract::{Path, Query, State};

@@ -2,8 +2,8 @@
 
 use super::topic_layout::{Layout, TaskId};
 use super::{ApplicationError, Settings};
-use crate::state::{Counts, Globals, StoreId, TaskConfig};
 use crate::store::{AfterSave, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
+use crate::task_state::{Counts, Globals, StoreId, TaskConfig};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 use std::collections::BTreeMap;

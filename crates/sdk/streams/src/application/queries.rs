@@ -6,8 +6,8 @@
 use super::instance_state::{KeySelection, Process, QueryRow, StateQuery};
 use super::topic_layout::TaskId;
 use crate::serdes::{BadData, Data, encode, from_hex, to_hex};
-use crate::state::{GlobalId, StoreId};
 use crate::store::{KEYS_END, Kind, Raw, window_key, window_of};
+use crate::task_state::{GlobalId, StoreId};
 use keld_client::{Admin, Client, ClientError, parse_addresses, partition_for_key};
 use keld_config::SslOptions;
 use keld_env::Env;

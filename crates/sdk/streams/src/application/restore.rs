@@ -8,9 +8,9 @@
 use super::instance_state::{PendingSave, Process, RestorePermit};
 use super::topic_layout::TaskId;
 use super::{ApplicationError, changelog_reader};
-use crate::state::StoreId;
 use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
+use crate::task_state::StoreId;
 use crate::topology_graph::Topic;
 use keld_client::{Client, Consumer, ConsumerRecord};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};

@@ -1,7 +1,7 @@
 //! Maps a topology onto a cluster: topic names, internal topics and task counts.
 
 use super::{ApplicationError, Settings};
-use crate::state::StoreId;
+use crate::task_state::StoreId;
 use crate::topology_graph::{Log, Plan, Subtopology, Topic};
 use keld_client::{Admin, Client, ClusterMetadata, NewTopic, SubtopologySpec};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};

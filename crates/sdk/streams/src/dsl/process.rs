@@ -3,8 +3,8 @@
 use super::stream::Stream;
 use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record};
 use crate::serdes::{BadData, Data};
-use crate::state::{Failure, State, StateError, StoreId};
 use crate::store::{Entry, KEYS_END, Kind, Raw, StoreOptions};
+use crate::task_state::{Failure, State, StateError, StoreId};
 use crate::topology_graph::{Every, Punctuation};
 use std::fmt;
 use std::sync::Arc;

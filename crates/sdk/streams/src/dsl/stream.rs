@@ -3,7 +3,7 @@
 use super::Topology;
 use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
 use crate::serdes::{Data, Field};
-use crate::state::{Failure, State};
+use crate::task_state::{Failure, State};
 use crate::topology_graph::{NodeId, Topic};
 use std::fmt::Display;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::table::{Delta, Row, Table};
 use crate::forwarding::Change;
 use crate::serdes::Data;
-use crate::state::State;
 use crate::store::{Kind, StoreOptions};
+use crate::task_state::State;
 use crate::window::{Windowed, millis};
 use std::sync::Arc;
 use std::time::Duration;

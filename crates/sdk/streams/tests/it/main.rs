@@ -6,7 +6,7 @@ mod real_broker_parity;
 mod restoring;
 mod schemas;
 mod shop;
-mod state;
+mod state_and_queries;
 mod state_persistence;
 mod support;
 mod test_driver;

@@ -1,6 +1,6 @@
 //! Restoring from a snapshot plus the changelog tail, and from a standby.
 
-use crate::state::{forget_changes, until_there};
+use crate::state_and_queries::{forget_changes, until_there};
 use crate::support::{connect, read_on, reader, start_node, topics, write};
 use keld_client::{Admin, NewTopic, Producer, ProducerConfig, ProducerRecord};
 use keld_env::os::OsRuntime;

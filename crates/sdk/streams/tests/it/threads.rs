@@ -1,6 +1,6 @@
 //! Several threads in one process share tasks and metrics, and stop together.
 
-use crate::state::get;
+use crate::state_and_queries::get;
 use crate::support::{connect, start_node, topics, write};
 use keld_env::{Address, os::OsRuntime};
 use keld_streams::{Application, ApplicationError, Settings, Topology};

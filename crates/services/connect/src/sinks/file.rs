@@ -14,7 +14,9 @@ use keld_env::{Disk, File, OpenMode};
 use keld_pipes::{Item, Kind, Payload, Setting, SettingType};
 use keld_types::TopicPartition;
 
-use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::worker_context::WorkerContext;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };

@@ -17,7 +17,9 @@ use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };

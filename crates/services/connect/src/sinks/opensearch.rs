@@ -24,7 +24,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::http::{HEADER, endpoint, head, retriable, summary, value};
-use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };

@@ -12,12 +12,14 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use keld_env::{Env, Monotonic};
 use keld_pipes::postgres::{Type, literal, quoted};
-use keld_pipes::upsert::{TargetColumn, TargetTable, UpsertError, Writable};
+use keld_pipes::postgres_upsert::{TargetColumn, TargetTable, UpsertError, Writable};
 use keld_pipes::{Item, Kind, Setting, SettingType};
 use keld_types::{TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::postgres::{self, PgConfig, PgConnection, is_data_error, sqlstate};
 use crate::worker_context::CA_CERTIFICATES;
 

@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_pipes::lines::{MultilineStart, TextSegment};
+use keld_pipes::line_framing::{MultilineStart, TextSegment};
 use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType};
 use keld_transport::timer;
 
 use self::discovery::{FileId, Glob, read, scan};
 use self::tailed_file::{FilePosition, TailedFile};
-use crate::interface::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
+use crate::connector_traits::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::source_offsets::{Position, PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };

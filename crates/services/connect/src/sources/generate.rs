@@ -6,7 +6,7 @@ use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType};
 use keld_transport::timer;
 use serde_json::{Value, json};
 
-use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::source_offsets::{PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };

@@ -18,8 +18,8 @@ use keld_http::unescaped;
 use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, http_bodies};
 use serde_json::{Map, Value, json};
 
+use crate::connector_traits::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::http_server::{self, RequestGuard, answer, field, refusal};
-use crate::interface::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::source_writer::{EventCounts, IncomingEvent};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };

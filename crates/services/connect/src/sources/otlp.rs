@@ -9,9 +9,9 @@ use axum::response::{IntoResponse as _, Response};
 use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType, otlp};
 use serde_json::json;
 
+use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::grpc;
 use crate::http_server::{self, Reason, RequestGuard, field, refusal};
-use crate::interface::{Source, SourceContext, SourceFuture};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 

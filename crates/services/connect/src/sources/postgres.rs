@@ -29,7 +29,7 @@ use self::publications::Publications;
 use self::slot::{OwnerLabel, Slot, SlotSnapshot};
 use self::snapshot::SnapshotReader;
 use self::stream::StreamEnd;
-use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::postgres::{self, PgConfig, PgConnection, sqlstate};
 use crate::worker_context::CA_CERTIFICATES;
 

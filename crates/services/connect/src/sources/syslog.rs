@@ -18,8 +18,8 @@ use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType};
 use keld_transport::timer;
 use keld_transport::tls::TlsAcceptor;
 
+use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::http_server::listener;
-use crate::interface::{Source, SourceContext, SourceFuture};
 use crate::source_writer::WriteError;
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };

@@ -1,7 +1,7 @@
 //! Compatibility checks of a schema against a subject's versions.
 
 use super::configs::EffectiveConfig;
-use super::contract::property;
+use super::data_contract::property;
 use super::find_version::NumberedVersion;
 use super::lookups::version_number;
 use super::responses::CompatibilityResponse;

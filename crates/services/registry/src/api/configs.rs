@@ -2,7 +2,7 @@
 //!
 //! Each field comes from the first scope that sets it: the subject, its context, the global context.
 
-use super::contract::Contract;
+use super::data_contract::Contract;
 use super::requests::{ConfigBody, Object};
 use super::rules::check_rules;
 use super::{RequestContext, RequestOutcome, to_json};

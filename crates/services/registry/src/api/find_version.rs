@@ -7,7 +7,7 @@
 //! | the same Avro schema with its referenced types left out | if the request has no references |
 
 use super::configs::EffectiveConfig;
-use super::contract::Contract;
+use super::data_contract::Contract;
 use super::references::{Resolved, texts};
 use super::requests::SchemaBody;
 use super::tags::{change_tags, tag_changes};

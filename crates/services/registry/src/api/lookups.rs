@@ -1,6 +1,6 @@
 //! The read endpoints: subjects, versions and schemas by ID or GUID.
 
-use super::contract::property;
+use super::data_contract::property;
 use super::responses::{ContextId, SchemaResponse, SubjectVersion};
 use super::rules::has_rule_type;
 use super::{RequestContext, RequestOutcome, ResponseBody, SCHEMAS_MAX};

@@ -2,7 +2,7 @@
 //! and an ID.
 
 use super::configs::EffectiveConfig;
-use super::contract::Contract;
+use super::data_contract::Contract;
 use super::find_version::{ParsedRequest, SchemaRequest, VersionRequest};
 use super::requests::TagsBody;
 use super::responses::SchemaResponse;

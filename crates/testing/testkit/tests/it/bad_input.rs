@@ -1,7 +1,7 @@
 //! Bad input over real sockets, directories and command lines gives a specific error, and the next
 //! valid request succeeds. `differential/hostile.rs` compares malformed frames with Kafka.
 
-use crate::raw;
+use crate::raw_requests;
 use crate::support::{numbered, produce, read, start, unique};
 use bytes::Bytes;
 use keld_record::{BatchBuilder, Compression};
@@ -107,7 +107,7 @@ fn compressed_bombs_are_bounded() {
         assert!(bomb.len() < 1_000_000, "{codec:?}: {} bytes", bomb.len());
         // The topic's limits decide whether the batch is accepted. This test checks only memory
         // use.
-        let (code, _) = raw::produce(&node.bootstrap(), &topic, bomb);
+        let (code, _) = raw_requests::produce(&node.bootstrap(), &topic, bomb);
         assert!([0, 2, 10, 87].contains(&code), "{codec:?}: error {code}");
     }
     let after = resident_kib(&node);
@@ -236,7 +236,8 @@ fn a_full_disk_refuses_writes_until_there_is_space() {
     let mut acknowledged = vec![0];
     let mut fill = |count: usize| {
         for _ in 0..count {
-            let (code, offset) = raw::produce(&node.bootstrap(), &on_full, raw::batch(900_000));
+            let (code, offset) =
+                raw_requests::produce(&node.bootstrap(), &on_full, raw_requests::batch(900_000));
             if code != 0 {
                 return code;
             }
@@ -246,7 +247,7 @@ fn a_full_disk_refuses_writes_until_there_is_space() {
     };
     assert_eq!(fill(60), 56, "a storage error when the disk is full");
     assert_eq!(fill(3), 56, "and again");
-    assert_eq!(raw::produce(&node.bootstrap(), &on_good, raw::batch(1000)).0, 0);
+    assert_eq!(raw_requests::produce(&node.bootstrap(), &on_good, raw_requests::batch(1000)).0, 0);
     works_in_place(&mut driver, &on_good);
     let readable = read(&mut driver, &on_full, 0, json!({ "at": "earliest" }), 2);
     assert_eq!(readable[0]["offset"], 0, "reads go on");
@@ -272,7 +273,7 @@ fn topics_by_directory(driver: &mut Driver, node: &TestNode, full: &Path) -> (St
         let topic = unique("placed");
         driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
         // The first record guarantees that the partition directory exists.
-        assert_eq!(raw::produce(&node.bootstrap(), &topic, raw::batch(10)).0, 0);
+        assert_eq!(raw_requests::produce(&node.bootstrap(), &topic, raw_requests::batch(10)).0, 0);
         if full.join(format!("{topic}-0")).is_dir() {
             on_full = Some(topic);
         } else {
@@ -297,8 +298,9 @@ fn garbage_records_are_refused() {
     let topic = unique("garbage");
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
     for length in [1, 12, 17, 60, 61, 500] {
-        let (code, _) = raw::produce(&node.bootstrap(), &topic, Bytes::from(vec![0x5a; length]));
+        let (code, _) =
+            raw_requests::produce(&node.bootstrap(), &topic, Bytes::from(vec![0x5a; length]));
         assert!([2, 10, 42, 43, 76, 87].contains(&code), "{length} bytes: error {code}");
     }
-    assert_eq!(raw::produce(&node.bootstrap(), &topic, raw::batch(10)), (0, 0));
+    assert_eq!(raw_requests::produce(&node.bootstrap(), &topic, raw_requests::batch(10)), (0, 0));
 }

@@ -7,15 +7,15 @@
 
 mod cpu_starvation;
 mod crashes;
-mod disks;
+mod disk_faults;
 mod five_nodes;
+mod link_promotion;
 mod links;
 mod mixed_with_kafka;
-mod network;
+mod network_faults;
 mod network_namespaces;
 mod operations;
 mod pauses;
-mod promotion;
 mod reassignment_crashes;
 mod rejected_nodes;
 mod shares;

@@ -7,12 +7,12 @@
 mod acls;
 mod admin;
 mod authentication;
+mod comparison_runner;
 mod configs;
 mod consumer_groups;
-mod differences;
-mod engine;
 mod flatten_response;
 mod groups;
+mod known_differences;
 mod malformed;
 mod random_sequences;
 mod records;
@@ -20,7 +20,7 @@ mod streams_groups;
 mod topics;
 mod transactions;
 
-use engine::{Pair, Report};
+use comparison_runner::{Pair, Report};
 
 /// The minimum number of requests that the test must send to both Kafka and Keld.
 const REQUESTS_MIN: usize = 3000;

@@ -5,7 +5,7 @@
 
 mod pipe_inputs;
 
-use crate::scripts::coordinator_records;
+use crate::script_replacements::coordinator_records;
 use crate::seeded::Seeded;
 use bytes::Bytes;
 use keld_config::{NodeConfig, Properties};

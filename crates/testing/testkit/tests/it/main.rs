@@ -17,17 +17,18 @@ mod dashboards;
 mod differential;
 mod ecosystem;
 mod fuzz;
-mod groups;
+mod kafka_tools;
 mod links;
 mod migration;
+mod mixed_client_groups;
 mod pipes;
 mod quorum;
-mod raw;
+mod raw_requests;
 mod registry;
-mod rest;
+mod rest_proxy;
 #[path = "../../../../../xtask/src/schema.rs"]
 mod schema;
-mod scripts;
+mod script_replacements;
 mod security;
 #[path = "../../../../formats/wire/tests/it/seeded.rs"]
 mod seeded;
@@ -38,10 +39,9 @@ mod support;
 #[path = "../../../../keld/tests/it/tasks.rs"]
 mod tasks;
 mod telemetry;
-mod tools;
 mod transactions;
 mod upgrade_compatibility;
 #[allow(dead_code, reason = "the tests of `wire` use more of it")]
 #[path = "../../../../formats/wire/tests/it/value.rs"]
 mod value;
-mod why;
+mod why_command;

@@ -247,11 +247,11 @@ fn producers_are_known_after_the_move() {
         let mut driver = start(Client::Java, &node.bootstrap());
         let topic = unique("sequenced");
         driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
-        let batch = |sequence: i32| crate::raw::idempotent_batch(77, sequence);
+        let batch = |sequence: i32| crate::raw_requests::idempotent_batch(77, sequence);
         let send = |node: &TestNode, sequence: i32| {
             // Kafka reports a topic or a start as done before its replica has become the leader.
             eventually("the partition has its leader", || {
-                match crate::raw::produce(&node.bootstrap(), &topic, batch(sequence)) {
+                match crate::raw_requests::produce(&node.bootstrap(), &topic, batch(sequence)) {
                     (code @ (3 | 6), _) => Err(format!("error {code}")),
                     result => Ok(result),
                 }

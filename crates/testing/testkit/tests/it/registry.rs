@@ -2,7 +2,7 @@
 
 mod avro;
 mod commands;
-mod contracts;
+mod data_contracts;
 mod validation;
 
 use keld_testkit::{

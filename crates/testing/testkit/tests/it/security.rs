@@ -4,7 +4,7 @@
 mod bad_handshakes;
 mod cluster;
 mod console;
-mod delegation;
+mod delegation_tokens;
 mod doc_examples;
 mod fixture;
 mod internal_clients;

@@ -1,7 +1,7 @@
 //! Consumers that request much data without reading it, and idle connections, over real sockets.
 //! Memory stays bounded and other clients are served.
 
-use crate::raw::{ask, batch, produce};
+use crate::raw_requests::{ask, batch, produce};
 use crate::support::unique;
 use bytes::Bytes;
 use keld_testkit::{Broker, Connection, NodeOptions, TestNode, eventually, eventually_within};

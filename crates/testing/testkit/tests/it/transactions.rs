@@ -2,7 +2,7 @@
 
 pub(crate) mod commands;
 mod keld_client_api;
-mod two_phase;
+mod two_phase_commit;
 
 use crate::support::{node, numbered, offsets, produce, read, start, unique};
 use keld_testkit::{Client, Driver, TestNode, ask, eventually, to_hex};

@@ -1,8 +1,8 @@
 //! `keld consume`: prints records as lines, in a custom format or as JSON, selected by offset, time
 //! or filter.
 
-mod latest;
-mod scan;
+mod filtered_partition_scan;
+mod newest_records;
 mod share;
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::json_record::{self, Binary};
 use keld_ops::kcat_format::Format;
 use keld_ops::records::{Encoding, sample_encoding};
-use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::schema_serde::{Schemas, ValueFormat};
 use keld_ops::search::Search;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::start_positions::{Start, at_time, offsets, partitions, position};

@@ -18,7 +18,7 @@ use keld_kafka_tools::scripts::{compression, producer_config};
 use keld_ops::arguments::number;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::unescape;
-use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::schema_serde::{Schemas, ValueFormat};
 use keld_ops::text::plural;
 use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::input::InputRecords;

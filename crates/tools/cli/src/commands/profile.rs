@@ -8,7 +8,7 @@ use super::OutputArgs;
 use crate::profiles::{self, PRODUCTION};
 use keld_ops::arguments::add_pairs;
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::files::properties;
+use keld_ops::user_files::properties;
 use keld_terminal::output::ReportTable;
 use keld_terminal::stdio::Terminal;
 

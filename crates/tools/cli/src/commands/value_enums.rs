@@ -2,7 +2,7 @@
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use keld_ops::json_record::Binary;
-use keld_ops::schemas::ValueFormat;
+use keld_ops::schema_serde::ValueFormat;
 
 /// Builds a parser for a command-line value that must be one of a fixed list of names. Each name
 /// comes with its help text and the value that it stands for.

@@ -1,7 +1,7 @@
 //! Endpoints that describe and diagnose the cluster and its reassignments.
 
+use keld_ops::cluster::drain_and_rebalance::ReassignmentPlan;
 use keld_ops::cluster::health::{self, FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
-use keld_ops::cluster::reassign::ReassignmentPlan;
 use keld_ops::cluster::{info, reassignments};
 use keld_ops::command_error::Failure;
 use keld_ops::delay_diagnosis::{self, WhyRequest};

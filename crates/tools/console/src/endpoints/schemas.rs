@@ -1,7 +1,7 @@
 //! Endpoints for the schema registry.
 
 use keld_ops::command_error::Failure;
-use keld_ops::registry::SchemaRegistry;
+use keld_ops::embedded_schema_registry::SchemaRegistry;
 use keld_ops::subjects::{self, NewSchema};
 
 use crate::endpoint::{

@@ -1,6 +1,6 @@
 //! `kafka-console-producer`: produces one record per line of standard input.
 
-mod lines;
+mod line_parser;
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use keld_env::Env;
 use keld_record::{Compression, CompressionWithLevel};
 use keld_types::RequiredAcks;
 
-use self::lines::LineParser;
+use self::line_parser::LineParser;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use keld_ops::arguments::{add_pairs, client_config, number, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};

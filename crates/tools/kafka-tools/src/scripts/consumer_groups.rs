@@ -14,7 +14,7 @@ use super::group_options::{
     ALL_TOPICS, BY_DURATION, SHIFT_BY, TOPIC, all, check_description, check_dry_run,
     check_option_actions, with,
 };
-use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
+use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::options::{OptionSpec, Options, maybe, value};
 use keld_ops::arguments::{admin, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};

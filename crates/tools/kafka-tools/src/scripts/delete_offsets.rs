@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_client::{Admin, ApiError};
 use keld_types::{ErrorCode, GroupId, TopicName, TopicPartition};
 
-use super::reset::parse_partitions;
+use super::reset_offsets::parse_partitions;
 use keld_ops::command_error::Outcome;
 use keld_ops::kafka_messages::{exception, kafka_message};
 use keld_terminal::stdio::Terminal;

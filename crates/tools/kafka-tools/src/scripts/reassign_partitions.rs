@@ -4,7 +4,7 @@
 
 mod assignment;
 mod execute;
-mod file;
+mod json_files;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,9 +18,9 @@ use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
 use keld_ops::arguments::{joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::files;
 use keld_ops::kafka_messages::kafka_message;
-use keld_ops::throttle;
+use keld_ops::replication_throttle;
+use keld_ops::user_files;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
@@ -142,20 +142,20 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
 
 async fn act(terminal: &mut Terminal, env: &Env, options: &Options, action: &str) -> Outcome {
     let read = |name: &str| {
-        let text = files::text(options.required(name)?);
+        let text = user_files::text(options.required(name)?);
         text.map_err(|failure| Failure::failed(format!("Error: {}", failure.message())))
     };
     let settings = properties(options.get("command-config"))?;
     let admin = admin_by_options(env, options, &settings, "reassign-partitions-tool").await?;
     match action {
         "generate" => {
-            let topics = file::topics(&read("topics-to-move-json-file")?)?;
-            let brokers = file::brokers(options.required("broker-list")?)?;
+            let topics = json_files::topics(&read("topics-to-move-json-file")?)?;
+            let brokers = json_files::brokers(options.required("broker-list")?)?;
             let by_rack = !options.has("disable-rack-aware");
             generate(terminal, env, &admin, (&topics, &brokers), by_rack).await
         }
         "execute" => {
-            let plan = file::Plan::parse(&read("reassignment-json-file")?)?;
+            let plan = json_files::Plan::parse(&read("reassignment-json-file")?)?;
             let limits = execute::Limits {
                 between_brokers: rate(options, "throttle")?,
                 between_directories: rate(options, "replica-alter-log-dirs-throttle")?,
@@ -166,12 +166,12 @@ async fn act(terminal: &mut Terminal, env: &Env, options: &Options, action: &str
             execute::execute(terminal, env, &admin, plan, limits).await
         }
         "verify" => {
-            let plan = file::Plan::parse(&read("reassignment-json-file")?)?;
+            let plan = json_files::Plan::parse(&read("reassignment-json-file")?)?;
             let keep = options.has("preserve-throttles");
             verify::verify(terminal, &admin, &plan, keep).await
         }
         "cancel" => {
-            let plan = file::Plan::parse(&read("reassignment-json-file")?)?;
+            let plan = json_files::Plan::parse(&read("reassignment-json-file")?)?;
             let keep = options.has("preserve-throttles");
             if options.has("bootstrap-controller") && !keep {
                 return Err(Failure::failed(
@@ -287,13 +287,13 @@ async fn replicas(admin: &Admin, topics: &[TopicName]) -> Result<Replicas, Failu
 async fn describe_replica_dirs(
     admin: &Admin,
     replicas: &Replicas,
-) -> Result<BTreeMap<file::Replica, verify::ReplicaDirs>, Failure> {
+) -> Result<BTreeMap<json_files::Replica, verify::ReplicaDirs>, Failure> {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
         cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id)).collect();
     let replicas = replicas.iter().flat_map(|(name, ids)| {
         let living = ids.iter().filter(|id| living.contains(id));
-        living.map(|id| file::Replica { broker: *id, partition: name.clone() })
+        living.map(|id| json_files::Replica { broker: *id, partition: name.clone() })
     });
     verify::replica_dirs(admin, replicas.collect()).await
 }
@@ -301,12 +301,12 @@ async fn describe_replica_dirs(
 /// Formats replicas for `--reassignment-json-file`. An unknown log directory is written as `any`.
 fn as_json(
     replicas: &Replicas,
-    replica_dirs: &BTreeMap<file::Replica, verify::ReplicaDirs>,
+    replica_dirs: &BTreeMap<json_files::Replica, verify::ReplicaDirs>,
 ) -> Value {
     let directory_of = |name: &TopicPartition, id: BrokerId| {
-        let replica = file::Replica { broker: id, partition: name.clone() };
+        let replica = json_files::Replica { broker: id, partition: name.clone() };
         let place = replica_dirs.get(&replica).and_then(|(current, _)| current.clone());
-        place.unwrap_or_else(|| file::ANY.to_owned())
+        place.unwrap_or_else(|| json_files::ANY.to_owned())
     };
     let partitions: Vec<Value> = replicas
         .iter()
@@ -329,7 +329,11 @@ fn failure_lines(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Ve
 }
 
 /// Removes the replication throttles that executing the reassignment `plan` could have set.
-async fn clear_throttles(terminal: &mut Terminal, admin: &Admin, plan: &file::Plan) -> Outcome {
+async fn clear_throttles(
+    terminal: &mut Terminal,
+    admin: &Admin,
+    plan: &json_files::Plan,
+) -> Outcome {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
         cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id)).collect();
@@ -342,7 +346,7 @@ async fn clear_throttles(terminal: &mut Terminal, admin: &Admin, plan: &file::Pl
         joined(&brokers, ",")
     ));
     // An offline broker cannot be reconfigured, and it replicates nothing.
-    throttle::clear_brokers(admin, &living).await?;
+    replication_throttle::clear_brokers(admin, &living).await?;
     let topics: BTreeSet<TopicName> =
         plan.partitions.iter().map(|(name, _)| name.topic.clone()).collect();
     terminal.line(format!(
@@ -350,7 +354,7 @@ async fn clear_throttles(terminal: &mut Terminal, admin: &Admin, plan: &file::Pl
         plural(topics.len()),
         joined(&topics, ",")
     ));
-    throttle::clear_topics(admin, &topics).await
+    replication_throttle::clear_topics(admin, &topics).await
 }
 
 #[cfg(test)]
@@ -418,7 +422,7 @@ mod tests {
             text,
             r#"{"version":1,"partitions":[{"topic":"a","partition":1,"replicas":[1,2],"log_dirs":["any","any"]}]}"#
         );
-        let plan = file::Plan::parse(&text).expect("readable");
+        let plan = json_files::Plan::parse(&text).expect("readable");
         assert_eq!(plan.partitions, replicas.into_iter().collect::<Vec<_>>());
     }
 }

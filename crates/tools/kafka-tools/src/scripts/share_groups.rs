@@ -12,7 +12,7 @@ use self::tables::{listing, member_table, offset_table, state_table};
 use super::group_options::{
     ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_option_actions, with,
 };
-use super::reset::{Kind, Plan, Resetter, csv, table};
+use super::reset_offsets::{Kind, Plan, Resetter, csv, table};
 use crate::options::{OptionSpec, Options};
 use keld_ops::arguments::{admin, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};

@@ -9,7 +9,7 @@ use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicName, TopicPartition};
 use regex::Regex;
 
-use super::reset::{Kind, Plan, Resetter, SCENARIOS};
+use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS};
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{DEFAULT_BOOTSTRAP, admin, client_config, properties};
 use keld_ops::command_error::{Failure, Outcome};

@@ -14,7 +14,7 @@ use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicName, TopicPartition};
 use self::tables::{PartitionLag, listing, member_table, offset_table, plan_table, state_table};
 use super::delete_offsets::delete_offsets;
 use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, with};
-use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
+use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};

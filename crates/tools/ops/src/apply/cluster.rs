@@ -14,15 +14,15 @@ use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
 use super::change::{Change, QuotaOwner, Setting, name_of};
-use super::desired::DesiredState;
+use super::desired_state::DesiredState;
 use super::pipes::{self, PipeChange};
 use super::plan::{ClusterState, Present};
 use super::schemas;
 use super::users::{Quotas, User};
 use crate::command_error::{Failure, Outcome};
+use crate::embedded_schema_registry::{SchemaRegistry, ask};
 use crate::kafka_messages::kafka_message;
 use crate::pipes::Pipes;
-use crate::registry::{SchemaRegistry, ask};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 

@@ -9,8 +9,8 @@ use keld_types::TopicName;
 use ring::digest::{SHA256, digest};
 
 use super::change::{Change, QuotaOwner, Setting, name_of};
-use super::desired::{DesiredState, Topic};
-use super::names::is_misnamed;
+use super::desired_state::{DesiredState, Topic};
+use super::file_names::is_misnamed;
 use super::pipes::{self, Differences};
 use super::prunable_resources::Kind;
 use super::schemas::{self, Subject};

@@ -11,11 +11,11 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::names;
+use super::file_names;
 use crate::command_error::{Failure, Outcome};
-use crate::files;
-use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
+use crate::embedded_schema_registry::{RegistryRefusal, SchemaRegistry, ask};
 use crate::subjects::{Format, may_follow};
+use crate::user_files;
 
 /// A Schema Registry subject's desired state, as its files declare it for `keld apply`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -62,11 +62,11 @@ const SETTINGS_EXTENSION: &str = "properties";
 pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> {
     let mut subjects: BTreeMap<String, Subject> = BTreeMap::new();
     let mut references = BTreeMap::new();
-    for file in names::files(folder, &["avsc", "json", "proto", SETTINGS_EXTENSION])? {
+    for file in file_names::files(folder, &["avsc", "json", "proto", SETTINGS_EXTENSION])? {
         let shown = file.path.display().to_string();
         let subject = subjects.entry(file.name.clone()).or_default();
         if file.ending == SETTINGS_EXTENSION {
-            let settings = files::properties(Some(&shown))?;
+            let settings = user_files::properties(Some(&shown))?;
             for (key, value) in settings.iter() {
                 match key.strip_prefix("reference.") {
                     Some(name) => references
@@ -90,7 +90,7 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
         } else {
             let format = Format::of(&file.path)
                 .ok_or_else(|| Failure::failed(format!("{shown}: unknown schema format")))?;
-            let text = files::text(&shown)?;
+            let text = user_files::text(&shown)?;
             let file = file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             subject.schema = Some(Schema { file, format, text, references: Vec::new() });
         }

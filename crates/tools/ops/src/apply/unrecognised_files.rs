@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use keld_config::nearest;
 
-use super::desired::DesiredState;
-use super::names::is_skipped;
+use super::desired_state::DesiredState;
+use super::file_names::is_skipped;
 use super::users::Secret;
 use crate::command_error::Failure;
 

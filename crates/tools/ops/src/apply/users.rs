@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use keld_security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
 use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
-use super::names::decoded;
+use super::file_names::decoded;
 use crate::acls::{operation_on, pattern};
 use crate::command_error::Failure;
 

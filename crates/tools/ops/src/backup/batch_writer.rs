@@ -16,7 +16,7 @@ use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::coalesce::{bytes_max, joined};
-use crate::archive::{Entry, Reader};
+use crate::backup_format::{Entry, Reader};
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
 

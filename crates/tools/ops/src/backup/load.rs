@@ -19,8 +19,8 @@ use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::batch_writer::{BatchWriter, PartitionCursor};
-use crate::archive::{Contents, SavedTopic, survey};
 use crate::arguments::topic_name;
+use crate::backup_format::{Contents, SavedTopic, survey};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};

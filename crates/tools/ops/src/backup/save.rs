@@ -23,7 +23,7 @@ use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::archive::{Contents, SavedTopic, Writer};
+use crate::backup_format::{Contents, SavedTopic, Writer};
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shutdown_signal::Stop;

@@ -8,10 +8,10 @@ use serde::Serialize;
 
 use super::snapshot::sizes;
 use crate::command_error::Failure;
+use crate::common_reports::Done;
 use crate::kafka_messages::kafka_message;
-use crate::report::Done;
+use crate::replication_throttle;
 use crate::text::plural;
-use crate::throttle;
 
 /// The message for a cluster without ongoing reassignments.
 pub const NONE_IN_PROGRESS: &str = "no reassignments are in progress";
@@ -82,12 +82,12 @@ pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
     }
     if admin.list_reassignments(None).await?.is_empty() {
         // Clear throttles left by an interrupted run.
-        let topics = throttle::throttled_topics(admin).await?;
+        let topics = replication_throttle::throttled_topics(admin).await?;
         if !topics.is_empty() {
             let cluster = admin.describe_cluster(false).await?;
             let live = cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id));
-            throttle::clear_brokers(admin, &live.collect()).await?;
-            throttle::clear_topics(admin, &topics).await?;
+            replication_throttle::clear_brokers(admin, &live.collect()).await?;
+            replication_throttle::clear_topics(admin, &topics).await?;
         }
     }
     Ok(Done::new(format!("cancelled {}", plural(ended.len(), "reassignment"))))

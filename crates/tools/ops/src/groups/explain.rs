@@ -31,7 +31,7 @@ use serde::{Serialize, Serializer};
 use self::pending_offsets::PendingOffsets;
 use super::group_types::check_exists;
 use super::lag::LagOptions;
-use super::progress::{GroupSample, Unread, resample};
+use super::lag_sampling::{GroupSample, Unread, resample};
 use crate::command_error::Failure;
 use crate::hanging_transactions;
 

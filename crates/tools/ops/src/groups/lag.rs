@@ -9,7 +9,7 @@ use keld_types::{GroupId, IsolationLevel, TopicPartition};
 use serde::Serialize;
 
 use super::group_types::{Offsets, check_exists, committed, described, list_offsets};
-use super::progress::{GroupSample, Rates, Unread, partition_rates, resample};
+use super::lag_sampling::{GroupSample, Rates, Unread, partition_rates, resample};
 use crate::command_error::Failure;
 use crate::text::plural;
 

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::query::{self, all_brokers};
 use crate::arguments::{admin, client_config};
 use crate::command_error::Failure;
-use crate::files;
+use crate::user_files;
 
 /// How long creating a cluster link waits for its first mirror topics to appear.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -184,7 +184,7 @@ fn source_settings(create: &NewLink) -> Result<Properties, Failure> {
     for store in ["ssl.truststore", "ssl.keystore"] {
         let location = format!("{store}.location");
         let Some(path) = settings.get(&location).map(str::to_owned) else { continue };
-        let text = files::text(&path)?;
+        let text = user_files::text(&path)?;
         if !text.contains("-----BEGIN ") {
             return Err(Failure::failed(format!("{path} is not a PEM file")).with_hint(
                 "convert it to PEM: the certificates are stored in the link, for the brokers",

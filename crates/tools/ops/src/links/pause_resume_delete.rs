@@ -7,8 +7,8 @@ use keld_config::link_option;
 
 use super::query::{self, all_brokers};
 use crate::command_error::{Failure, Outcome};
+use crate::common_reports::Done;
 use crate::kafka_messages::kafka_message;
-use crate::report::Done;
 use crate::text::shell_quote;
 
 pub(super) type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::json_record::{self, Binary};
-use crate::schemas::{Schemas, ValueFormat};
+use crate::schema_serde::{Schemas, ValueFormat};
 
 /// A query that browses or searches the records of one topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::arguments::topic_name;
 use crate::command_error::Failure;
 use crate::json_record;
-use crate::schemas::{Schemas, ValueFormat};
+use crate::schema_serde::{Schemas, ValueFormat};
 
 /// Selects whether a record's key and value are encoded from JSON with the latest schema of their
 /// Schema Registry subject.

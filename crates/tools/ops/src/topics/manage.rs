@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use crate::arguments::{meant, topic_name};
 use crate::command_error::Failure;
+use crate::common_reports::{Done, Partial};
 use crate::kafka_messages::kafka_message;
-use crate::report::{Done, Partial};
 use crate::text::plural;
 
 /// The config source of a topic-level override in `DescribeConfigs`.

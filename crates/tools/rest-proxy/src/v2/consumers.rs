@@ -14,10 +14,10 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMappedMutexGuard, OwnedMutexGuard};
 
+use super::consumer_instance::Instance;
 use super::fetch::{PollLimits, TIMEOUT_DEFAULT};
-use super::instance::Instance;
+use crate::embedded_format::Format;
 use crate::error::{RestError, Result};
-use crate::format::Format;
 use crate::json::{Integer, Scalar, Timestamp};
 use crate::lookup;
 use crate::request::{Request, no_content, ok, percent_encode};

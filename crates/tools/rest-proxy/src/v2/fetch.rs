@@ -7,8 +7,8 @@ use keld_client::{Consumer, ConsumerConfig, ConsumerRecord};
 use keld_types::Offset;
 use serde::Serialize;
 
+use crate::embedded_format::{Embedded, Format};
 use crate::error::{RestError, Result};
-use crate::format::{Embedded, Format};
 use crate::lookup;
 use crate::request::{Request, ok};
 use crate::schemas::SchemaCache;

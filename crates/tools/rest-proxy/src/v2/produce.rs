@@ -11,8 +11,8 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::embedded_format::{Format, decode_base64};
 use crate::error::{RestError, Result};
-use crate::format::{Format, decode_base64};
 use crate::json::{Integer, Object, compact, present};
 use crate::lookup;
 use crate::producer::send;

@@ -9,7 +9,7 @@ use keld_security::acl::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::resource::{Location, Resource};
+use super::response_envelope::{Location, Resource};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok, percent_encode};
 

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use serde::Serialize;
 
-use super::resource::{Link, Location, Resource};
+use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok};
 

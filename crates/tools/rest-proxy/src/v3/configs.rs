@@ -9,7 +9,7 @@ use keld_types::{ErrorCode, TopicName};
 use serde::{Deserialize, Serialize};
 
 use super::cluster;
-use super::resource::{Location, Resource};
+use super::response_envelope::{Location, Resource};
 use crate::error::{RestError, Result};
 use crate::json::Scalar;
 use crate::request::{Request, no_content, ok};

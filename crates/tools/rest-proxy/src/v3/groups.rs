@@ -6,7 +6,7 @@ use keld_types::{GroupId, TopicPartition};
 use serde::Serialize;
 
 use super::partitions::PartitionId;
-use super::resource::{Link, Location, Resource};
+use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok};
 

@@ -8,8 +8,8 @@ use keld_types::TopicName;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::embedded_format::{Format, decode_base64};
 use crate::error::{RestError, Result};
-use crate::format::{Format, decode_base64};
 use crate::json::{Integer, compact};
 use crate::schemas::{SchemaCache, Serializer, invalid_schema};
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::groups::{self, consumer_location, lag_location};
 use super::partitions::PartitionId;
-use super::resource::{Link, Location, Resource};
+use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok};
 

@@ -6,7 +6,7 @@ use keld_types::{BrokerId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::cluster;
-use super::resource::{Link, Location, Resource};
+use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::lookup;
 use crate::request::{Request, ok};

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::key_value_serialization::{Data, DataEncoder, DataSummary};
+use crate::embedded_format::decode_base64;
 use crate::error::{RestError, Result};
-use crate::format::decode_base64;
 use crate::json::{Integer, Object, Timestamp};
 use crate::request::Request;
 use crate::{lookup, producer};

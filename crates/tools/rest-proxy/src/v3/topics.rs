@@ -11,7 +11,7 @@ use keld_wire::messages::MetadataRequest;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::resource::{Link, Location, Resource};
+use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Scalar};
 use crate::lookup;

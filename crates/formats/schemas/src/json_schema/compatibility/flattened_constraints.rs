@@ -3,8 +3,8 @@
 use super::validators::Validators;
 use crate::json::Json;
 use crate::json_schema::Draft;
-use crate::json_schema::check::{is_metaschema, shape_of};
 use crate::json_schema::ref_resolution::Node;
+use crate::json_schema::schema_validity::{is_metaschema, shape_of};
 use std::collections::BTreeSet;
 
 /// The JSON Schema keywords that the compatibility check skips when it compares a schema's direct

@@ -5,7 +5,7 @@
 
 use super::Groups;
 use super::append::{AppendFailure, batch};
-use super::cluster::Metadata;
+use super::metadata_view::Metadata;
 use super::shard::ShardReply;
 use keld_record::{AppendOrigin, BatchBuilder, BatchProducer};
 use keld_replication::{Append, Appended, Partition, PartitionError, TransactionMarker};

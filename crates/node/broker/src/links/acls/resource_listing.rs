@@ -1,8 +1,8 @@
 //! Lists the topics, groups and transactional ids that decide how far a link's ACLs may reach.
 
 use super::plan::{Inventory, Names};
+use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
-use crate::links::shared::Shared;
 use crate::links::source::Source;
 use keld_client::TransactionFilter;
 use keld_links::{Marks, has_epochs_of_mirrors};

@@ -1,8 +1,8 @@
 //! Syncs the committed offsets of a classic, consumer or streams group.
 
 use super::eligible_mirrors::MirrorOrigin;
-use super::offsets::{mirror_ends, takeover_offset};
-use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
+use super::offset_bounds::{mirror_ends, takeover_offset};
+use super::pass_context::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
 use keld_client::{ApiError, GroupOffset};
 use keld_coordinator::{GroupShard, OffsetOrigin, Reply, StoredOffset};

@@ -1,8 +1,8 @@
 //! The mirrors whose offsets a pass may write, and what their epochs tell about their history.
 
 use crate::controller_client::OFFSETS_TOPIC;
+use crate::links::broker_handles::{Shared, marks_of};
 use crate::links::link::Link;
-use crate::links::shared::{Shared, marks_of};
 use crate::links::source::Source;
 use keld_client::{ClusterMetadata, TopicMetadata};
 use keld_links::{Marks, epoch_above, has_epochs_of_mirrors};

@@ -7,8 +7,8 @@
 //! write never moves backwards, and is fenced if a consumer has fetched meanwhile.
 
 use super::eligible_mirrors::{Mirror, MirrorOrigin};
-use super::offsets::{mirror_ends, takeover_offset};
-use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
+use super::offset_bounds::{mirror_ends, takeover_offset};
+use super::pass_context::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
 use crate::coordinators::share_state::StateApi;
 use keld_client::ApiError;

@@ -1,6 +1,6 @@
 //! Tests of leaders that pause for longer than their session or lose their controller.
 
-use super::racks;
+use super::follower_fetching;
 use super::replication::{ALL, produce_request};
 use super::{Address, BrokerId, CONTROLLER, Cluster, Duration, ErrorCode, host, wire};
 use crate::tests::support::Client;

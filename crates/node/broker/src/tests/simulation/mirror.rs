@@ -5,9 +5,9 @@
 //! whatever the state of the source, and clients append to them. [`super::links`] covers promotion,
 //! failback and groups.
 
-use super::checks::Oracle;
 use super::clients::{Key, RESPONSE_TIMEOUT};
 use super::nodes::{SECOND, Slot, host, planned_properties};
+use super::replication_invariants::Oracle;
 use super::seeded_config::{NODES, Plan};
 use crate::node::Node;
 use crate::tests::support::{batch, formatted_in};

@@ -1,10 +1,10 @@
 //! Runs one seed: the cluster starts, clients work under faults, and after healing the cluster must
 //! converge.
 
-use super::checks::Oracle;
 use super::clients::{Clients, Topic};
 use super::mirror::Mirror;
 use super::nodes::{SECOND, Slot, State, host, slots};
+use super::replication_invariants::Oracle;
 use super::seeded_config::{Fault, NODES, Plan};
 use super::transactional_producers::TransactionalProducers;
 use crate::tests::support::eligible_replicas_on;

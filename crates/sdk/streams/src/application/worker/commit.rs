@@ -4,8 +4,8 @@ use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError};
 use crate::application::ApplicationError;
 use crate::application::instance_state::ThreadMetrics;
 use crate::application::topic_layout::{Layout, TaskId};
-use crate::state::OutputRecord;
 use crate::store::AfterSave;
+use crate::task_state::OutputRecord;
 use crate::topology_graph::Topic;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -126,7 +126,7 @@ impl Worker {
     /// of each store's last changelog record.
     async fn log_changes(
         &mut self,
-    ) -> Result<Vec<((TaskId, crate::state::StoreId), Delivery)>, WorkerError> {
+    ) -> Result<Vec<((TaskId, crate::task_state::StoreId), Delivery)>, WorkerError> {
         let mut logged = Vec::new();
         for (at, work) in &mut self.tasks {
             let Phase::Running(task, _) = &mut work.phase else { continue };

@@ -1,6 +1,6 @@
 //! A task's input partitions: their record queues and offsets.
 
-use crate::state::Source;
+use crate::task_state::Source;
 use crate::topology_graph::Topic;
 use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};

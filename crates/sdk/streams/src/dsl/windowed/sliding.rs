@@ -8,8 +8,8 @@
 use super::WindowOperator;
 use crate::forwarding::{OperatorResult, Record};
 use crate::serdes::Data;
-use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
+use crate::task_state::{State, StateError};
 use crate::window::Window;
 
 /// The value of a sliding window: the timestamp of its latest record, and its aggregate.

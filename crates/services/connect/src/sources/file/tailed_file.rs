@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_env::{File, Monotonic};
-use keld_pipes::lines::{Encoding, LineFramer, MultilineAggregator, MultilineStart, TextSegment};
+use keld_pipes::line_framing::{
+    Encoding, LineFramer, MultilineAggregator, MultilineStart, TextSegment,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

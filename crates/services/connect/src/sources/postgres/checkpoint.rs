@@ -6,7 +6,7 @@ use keld_pipes::Item;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::interface::SourceContext;
+use crate::connector_traits::SourceContext;
 use crate::source_offsets::{PositionScope, Positions, to_value};
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.

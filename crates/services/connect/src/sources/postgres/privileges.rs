@@ -3,7 +3,7 @@
 use keld_pipes::postgres::literal;
 
 use super::slot::default_name;
-use crate::interface::SourceContext;
+use crate::connector_traits::SourceContext;
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConfig, PgConnection, sqlstate};
 
 /// If `error` is a PostgreSQL permission error, adds the grants that the source's user lacks to its

@@ -1,7 +1,7 @@
 //! Five-node clusters, which tolerate two failures, and replicas that fail one after another.
 
 use super::{Stage, create, hold, ok};
-use crate::raw;
+use crate::raw_requests;
 use crate::support::unique;
 use keld_testkit::{Client, ClusterPlan, eventually, now_ms};
 use std::time::Duration;
@@ -86,7 +86,7 @@ fn all_replicas_die_one_after_the_other() {
     let write = |stage: &Stage| {
         let leader = stage.cluster.await_leader(&topic, 0, None);
         let address = stage.cluster.node(leader).bootstrap();
-        raw::produce(&address, &topic, raw::batch_at(now_ms(), 100))
+        raw_requests::produce(&address, &topic, raw_requests::batch_at(now_ms(), 100))
     };
     let written = |stage: &Stage| {
         eventually("a record is taken", || match write(stage) {

@@ -1,7 +1,7 @@
 //! Administrative operations on a cluster under load.
 
 use super::{Stage, add_partitions, create, ok, reassign, tool};
-use crate::raw;
+use crate::raw_requests;
 use crate::support::unique;
 use keld_testkit::{Broker, ClusterPlan, NodePlan, Roles, Tools, eventually, now_ms, setup};
 use keld_types::ErrorCode;
@@ -137,7 +137,9 @@ fn too_few_replicas_refuse_acks_of_all() {
     gone.iter().for_each(|id| stage.cluster.kill(*id));
     let address = stage.cluster.node(leader).bootstrap();
     eventually("the in-sync replicas are too few", || {
-        match ErrorCode::from_code(raw::produce(&address, &probe, raw::batch_at(now_ms(), 10)).0) {
+        match ErrorCode::from_code(
+            raw_requests::produce(&address, &probe, raw_requests::batch_at(now_ms(), 10)).0,
+        ) {
             ErrorCode::NOT_ENOUGH_REPLICAS => Ok(()),
             other => Err(other.to_string()),
         }
@@ -145,7 +147,7 @@ fn too_few_replicas_refuse_acks_of_all() {
     stage.cluster.restart_all(&gone);
     stage.cluster.await_in_sync(&probe);
     eventually("records are taken again", || {
-        match raw::produce(&address, &probe, raw::batch_at(now_ms(), 10)).0 {
+        match raw_requests::produce(&address, &probe, raw_requests::batch_at(now_ms(), 10)).0 {
             0 => Ok(()),
             code => Err(ErrorCode::from_code(code).to_string()),
         }
@@ -163,7 +165,10 @@ fn a_topic_is_made_anew_while_a_replica_is_away() {
     create(&stage.cluster, &topic, std::slice::from_ref(&brokers), &[]);
     let address = stage.cluster.node(brokers[0]).bootstrap();
     for _ in 0..5 {
-        assert_eq!(raw::produce(&address, &topic, raw::batch_at(now_ms(), 100)).0, 0);
+        assert_eq!(
+            raw_requests::produce(&address, &topic, raw_requests::batch_at(now_ms(), 100)).0,
+            0
+        );
     }
     stage.cluster.await_in_sync(&topic);
     stage.cluster.kill(brokers[2]);
@@ -178,7 +183,10 @@ fn a_topic_is_made_anew_while_a_replica_is_away() {
         Err(_) => Ok(()),
     });
     create(&stage.cluster, &topic, std::slice::from_ref(&brokers), &[]);
-    assert_eq!(raw::produce(&address, &topic, raw::batch_at(now_ms(), 7)), (0, 0));
+    assert_eq!(
+        raw_requests::produce(&address, &topic, raw_requests::batch_at(now_ms(), 7)),
+        (0, 0)
+    );
     stage.cluster.restart(brokers[2]);
     super::assert_equal_logs(&stage.cluster, &topic);
     stage.flows();

@@ -3,7 +3,7 @@
 //! All clients of a plaintext listener are `User:ANONYMOUS`, so the ACLs distinguish the operator
 //! from the guest by address.
 
-use super::engine::{Pair, Side, versions};
+use super::comparison_runner::{Pair, Side, versions};
 use super::records::{batch, fetch, from, list, produce};
 use super::topics::{create, topic};
 use keld_record::Compression;

@@ -1,7 +1,7 @@
 //! The node itself: DescribeLogDirs, AlterReplicaLogDirs, DescribeQuorum, UpdateFeatures,
 //! UnregisterBroker, telemetry.
 
-use super::engine::{Pair, versions};
+use super::comparison_runner::{Pair, versions};
 use bytes::Bytes;
 use keld_types::Uuid;
 use keld_wire::messages::alter_replica_log_dirs_request::{

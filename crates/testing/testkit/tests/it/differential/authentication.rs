@@ -1,6 +1,6 @@
 //! Authentication failures and their error responses.
 
-use super::engine::{Pair, Step, Talk};
+use super::comparison_runner::{Pair, Step, Talk};
 use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientCredentials, ClientExchange};
 use keld_wire::Response;

@@ -1,6 +1,6 @@
 //! Configurations: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 
-use super::engine::{Pair, versions};
+use super::comparison_runner::{Pair, versions};
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
 use keld_wire::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,

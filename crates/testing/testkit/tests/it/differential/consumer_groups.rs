@@ -1,7 +1,7 @@
 //! Consumer protocol groups (KIP-848): ConsumerGroupHeartbeat, ConsumerGroupDescribe, and their
 //! behaviour in the other group APIs.
 
-use super::engine::{Pair, Side, versions};
+use super::comparison_runner::{Pair, Side, versions};
 use bytes::Bytes;
 use keld_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use keld_wire::messages::join_group_request::JoinGroupRequestProtocol;

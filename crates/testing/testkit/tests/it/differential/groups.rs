@@ -1,7 +1,7 @@
 //! Groups: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch, OffsetDelete,
 //! ListGroups, DescribeGroups, DeleteGroups.
 
-use super::engine::{Pair, Side, versions};
+use super::comparison_runner::{Pair, Side, versions};
 use bytes::Bytes;
 use keld_types::Uuid;
 use keld_wire::messages::join_group_request::JoinGroupRequestProtocol;

@@ -1,6 +1,6 @@
 //! Malformed frames. After each one, a valid request must succeed.
 
-use super::engine::Pair;
+use super::comparison_runner::Pair;
 
 /// Builds a length-prefixed request frame from the API `key`, the `version`, a fixed correlation ID
 /// and the bytes in `rest`.

@@ -6,7 +6,7 @@ mod consumers;
 mod share_groups;
 mod transactions;
 
-use super::engine::{Pair, Side};
+use super::comparison_runner::{Pair, Side};
 use super::topics::{create, topic};
 use crate::seeded::Seeded;
 use keld_types::Uuid;

@@ -1,7 +1,7 @@
 //! Records: InitProducerId, Produce, Fetch, ListOffsets, OffsetForLeaderEpoch, DeleteRecords,
 //! DescribeProducers.
 
-use super::engine::{Pair, Side, versions};
+use super::comparison_runner::{Pair, Side, versions};
 use super::topics::{create, topic};
 use bytes::Bytes;
 use keld_record::{BatchBuilder, BatchProducer, Compression, Header, crc32c};

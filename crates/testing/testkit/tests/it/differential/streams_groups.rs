@@ -1,7 +1,7 @@
 //! Streams groups: StreamsGroupHeartbeat, StreamsGroupDescribe,
 //! StreamsGroupTopologyDescriptionUpdate, and their behaviour in the other group APIs.
 
-use super::engine::{Pair, versions};
+use super::comparison_runner::{Pair, versions};
 use super::topics::{create, keep_ids, topic};
 use keld_wire::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -1,7 +1,7 @@
 //! Topics and metadata: CreateTopics, DeleteTopics, CreatePartitions, Metadata,
 //! DescribeTopicPartitions, ApiVersions, DescribeCluster, FindCoordinator.
 
-use super::engine::{Pair, Side, versions};
+use super::comparison_runner::{Pair, Side, versions};
 use keld_testkit::CLUSTER_ID;
 use keld_types::Uuid;
 use keld_wire::messages::create_partitions_request::{

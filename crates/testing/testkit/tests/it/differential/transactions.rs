@@ -5,7 +5,7 @@
 //! A coordinator writes markers after it responds, so checks that depend on them wait until the
 //! transaction is complete.
 
-use super::engine::{Pair, Side, versions};
+use super::comparison_runner::{Pair, Side, versions};
 use super::topics::{create, topic};
 use keld_record::{BatchBuilder, BatchProducer, Compression};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, Uuid};

@@ -2,7 +2,7 @@
 //! passwords.
 
 use super::fixture::{PASSWORD, certify, listen};
-use crate::raw::ask;
+use crate::raw_requests::ask;
 use crate::support::{numbered, offsets, read, unique};
 use keld_testkit::{Broker, CLUSTER_ID, Client, NodeOptions, TestNode, eventually, free_port};
 use keld_wire::Response;

@@ -5,7 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "how long a client waits is what is looked at")]
 
 use super::fixture::SecuredNode;
-use crate::raw::{batch, produce};
+use crate::raw_requests::{batch, produce};
 use crate::slow_consumers::{create, fetch};
 use bytes::Bytes;
 use keld_record::{BatchBuilder, Compression};

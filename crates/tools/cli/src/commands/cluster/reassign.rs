@@ -7,7 +7,7 @@ use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 use keld_client::Admin;
 use keld_env::Env;
-use keld_ops::cluster::reassign::{DrainRequest, PlanReport, ReassignmentPlan};
+use keld_ops::cluster::drain_and_rebalance::{DrainRequest, PlanReport, ReassignmentPlan};
 use keld_ops::command_error::Outcome;
 use keld_ops::text::plural;
 use keld_terminal::output::{OutputFormat, ReportTable};

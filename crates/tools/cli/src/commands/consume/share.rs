@@ -11,7 +11,7 @@ use super::Consume;
 use keld_kafka_tools::scripts::{apply_share_settings, take_no_more_than};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::Format;
-use keld_ops::schemas::Schemas;
+use keld_ops::schema_serde::Schemas;
 use keld_ops::shutdown_signal::Stop;
 use keld_terminal::share_output::ShareOutput;
 use keld_terminal::stdio::Terminal;

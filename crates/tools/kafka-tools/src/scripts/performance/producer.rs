@@ -159,7 +159,7 @@ impl Payload {
             return Ok(Self::RandomPayload(RandomPayload::new(&*env.random, size)));
         }
         let path = options.required("payload-file")?;
-        let text = keld_ops::files::text(path)?;
+        let text = keld_ops::user_files::text(path)?;
         let delimiter = unescape(options.get("payload-delimiter").unwrap_or("\\n"))?;
         let delimiter = String::from_utf8_lossy(&delimiter);
         let lines = text.split(&*delimiter).filter(|line| !line.is_empty());

@@ -7,13 +7,13 @@ use keld_client::Admin;
 use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 
-use super::file::{Plan, Replica};
+use super::json_files::{Plan, Replica};
 use super::verify::{DirectoryMove, directory_moves};
 use super::{Replicas, as_json, clear_throttles, describe_replica_dirs, failure_lines, replicas};
 use keld_ops::arguments::joined;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
-use keld_ops::throttle;
+use keld_ops::replication_throttle;
 use keld_terminal::stdio::Terminal;
 
 /// The default timeout for starting log directory moves.
@@ -62,13 +62,13 @@ pub(super) async fn execute(
         terminal.line("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.");
     }
     if let Some(rate) = limits.between_brokers {
-        let movements = throttle::movements(&under_way, &proposed, &present);
-        throttle::limit(admin, &movements, &living, rate).await?;
+        let movements = replication_throttle::movements(&under_way, &proposed, &present);
+        replication_throttle::limit(admin, &movements, &living, rate).await?;
         terminal.line(format!("The inter-broker throttle limit was set to {rate} B/s"));
     }
     if let Some(rate) = limits.between_directories {
         let brokers = plan.directories.keys().map(|replica| replica.broker).collect();
-        throttle::limit_directories(admin, &brokers, rate).await?;
+        replication_throttle::limit_directories(admin, &brokers, rate).await?;
         terminal.line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"));
     }
     let targets = proposed.iter().map(|(name, ids)| (name.clone(), Some(ids.clone()))).collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use keld_client::Admin;
 use keld_types::{BrokerId, TopicName, TopicPartition};
 
-use super::file::{Plan, Replica};
+use super::json_files::{Plan, Replica};
 use super::{clear_throttles, replicas};
 use keld_ops::arguments::joined;
 use keld_ops::command_error::{Failure, Outcome};

@@ -6,7 +6,7 @@ use keld_client::{GroupDescription, GroupMember};
 use keld_types::{IsolationLevel, TopicPartition, TransactionalId};
 
 use super::{Finding, OpenTransaction, Symptoms, Unread};
-use crate::groups::progress::{PartitionOffsets, Rates, partition_rates};
+use crate::groups::lag_sampling::{PartitionOffsets, Rates, partition_rates};
 use crate::text::{plural, shell_quote};
 
 /// The maximum number of members or partitions named in a message. JSON output lists all

@@ -11,7 +11,7 @@ use keld_wire::Str;
 use keld_wire::messages::OffsetFetchRequest;
 use keld_wire::messages::offset_fetch_request::OffsetFetchRequestTopic;
 
-use crate::groups::progress::GroupSample;
+use crate::groups::lag_sampling::GroupSample;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 

@@ -8,7 +8,7 @@ use keld_types::{BrokerId, PartitionIndex, TopicName};
 
 use super::diagnose::findings;
 use super::*;
-use crate::groups::progress::PartitionOffsets;
+use crate::groups::lag_sampling::PartitionOffsets;
 
 fn partition(index: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index))

@@ -1,7 +1,7 @@
 //! AlterShareGroupOffsets: resets the start offsets of an empty share group.
 
 use super::GroupsApi;
-use super::share_states::{begin, confirmed, decide, run_detached};
+use super::share_coordinator_calls::{begin, confirmed, decide, run_detached};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::ShareGroupResponse;

@@ -1,7 +1,7 @@
 //! DeleteGroups: deletes empty groups and their offsets.
 
 use super::GroupsApi;
-use super::share_states::{delete_group, run_detached};
+use super::share_coordinator_calls::{delete_group, run_detached};
 use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;

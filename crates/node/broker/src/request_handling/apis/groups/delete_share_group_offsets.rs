@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets: deletes an empty share group's state for some topics.
 
 use super::GroupsApi;
-use super::share_states::{confirmed, decide, delete, run_detached};
+use super::share_coordinator_calls::{confirmed, decide, delete, run_detached};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::ShareGroupResponse;

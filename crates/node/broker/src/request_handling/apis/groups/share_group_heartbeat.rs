@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat: members of share groups join, report and leave (KIP-932).
 
 use super::GroupsApi;
-use super::share_states::{begin, confirmed, decide, run_detached};
+use super::share_coordinator_calls::{begin, confirmed, decide, run_detached};
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;

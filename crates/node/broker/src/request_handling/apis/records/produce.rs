@@ -3,9 +3,9 @@
 
 mod append_batches;
 pub(crate) mod coalesce;
-mod deferred;
+mod deferred_requests;
 pub(crate) mod ordering_queue;
-mod schemas;
+mod schema_validation;
 
 use super::RecordsApi;
 use crate::network::context::RequestContext;
@@ -19,9 +19,9 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: ProduceRequest,
 ) -> Reply {
-    let needs_schema_check = schemas::needs_validation(api, &request);
+    let needs_schema_check = schema_validation::needs_validation(api, &request);
     if request.transactional_id.is_some() || needs_schema_check {
-        return deferred::handle(api, context, request, needs_schema_check);
+        return deferred_requests::handle(api, context, request, needs_schema_check);
     }
     let producer = Producer::of(api, context, &request);
     let mut answer = ResponseBuilder::with_capacity(request.topic_data.len());

@@ -1,7 +1,7 @@
 //! Histories of one classic protocol member that sometimes loses its member ID.
 
 use super::{History, STEPS};
-use crate::differential::engine::Side;
+use crate::differential::comparison_runner::Side;
 use crate::differential::groups::{generation, heartbeat, join, keep_member, leave, sync};
 use keld_types::ErrorCode;
 use keld_wire::messages::{DescribeGroupsRequest, HeartbeatRequest, SyncGroupRequest};

@@ -1,7 +1,7 @@
 //! Histories of consumer protocol (KIP-848) members.
 
 use super::{History, STEPS, as_number, partitions_of};
-use crate::differential::engine::Side;
+use crate::differential::comparison_runner::Side;
 use keld_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use keld_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest};
 use keld_wire::{Response, Str};

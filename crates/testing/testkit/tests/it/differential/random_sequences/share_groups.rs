@@ -1,7 +1,7 @@
 //! Members of share groups, and the offsets of these groups.
 
 use super::{History, STEPS, TOPICS};
-use crate::differential::engine::Side;
+use crate::differential::comparison_runner::Side;
 use keld_wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };

@@ -1,7 +1,7 @@
 //! Histories of two producers with the same transactional ID.
 
 use super::{History, STEPS, TOPICS};
-use crate::differential::engine::Side;
+use crate::differential::comparison_runner::Side;
 use crate::differential::transactions::{
     add, add_offsets, describe, end, introduce, keep_producer, producer,
 };

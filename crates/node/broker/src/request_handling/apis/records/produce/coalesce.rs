@@ -1,7 +1,7 @@
 //! Coalesces single-batch produce requests that arrived together into one append per partition.
 
 use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
-use super::schemas;
+use super::schema_validation;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::apis::records::RecordsApi;
@@ -37,7 +37,7 @@ pub(crate) fn is_coalescable(api: &RecordsApi, request: &ProduceRequest) -> bool
     is_one
         && request.transactional_id.is_none()
         && RequiredAcks::from_i16(request.acks) != Some(RequiredAcks::None)
-        && !schemas::needs_validation(api, request)
+        && !schema_validation::needs_validation(api, request)
 }
 
 /// Handles requests that satisfy [`is_coalescable`], in order, with one reply each.

@@ -10,9 +10,9 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use keld_config::{ConfigProviderEnv, NodeConfig, Properties, resolve};
 
+use super::env_reader::Variables;
+use super::option_origins::Settings;
 use super::sasl_credentials::{self, User};
-use super::settings::Settings;
-use super::variables::Variables;
 use super::{certificates, ineffective_options};
 
 /// Variables that set the cluster id, in order of precedence.

@@ -19,11 +19,11 @@ use inferno::flamegraph;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::prefault::MemoryReserve;
 use crate::raw_driver::{NewTopic, Replicas};
 use crate::scenarios::BackgroundClient;
-use crate::server::{Server, complete, pause};
+use crate::server_process::{Server, complete, pause};
 use crate::system_under_test::{Program, Subject};
 
 /// The raw results, one line per profile.

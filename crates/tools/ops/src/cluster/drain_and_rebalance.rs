@@ -10,8 +10,8 @@ use keld_client::Admin;
 use keld_types::BrokerId;
 use serde::Serialize;
 
-use super::execute::{ExecutionReport, PlanExecutor};
-use super::plan::{self, Layout, Move};
+use super::execute_reassignment::{ExecutionReport, PlanExecutor};
+use super::placement_plan::{self, Layout, Move};
 use super::snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
@@ -94,7 +94,7 @@ impl ReassignmentPlan {
         let (snapshot, mut plan) = Self::empty(admin, throttle).await?;
         plan.moves = ongoing_moves(&snapshot, |_| true);
         // A partition that is already being reassigned is left to the next run.
-        let fresh = plan::rebalance(&plan.layout).into_iter();
+        let fresh = placement_plan::rebalance(&plan.layout).into_iter();
         plan.moves
             .extend(fresh.filter(|change| snapshot.reassignment(&change.partition).is_none()));
         Ok(plan)
@@ -105,10 +105,10 @@ impl ReassignmentPlan {
         let DrainRequest { broker, leaders_only, throttle } = request;
         let (snapshot, mut plan) = Self::empty(admin, throttle).await?;
         check_known(&snapshot, broker)?;
-        plan.leaders = plan::leaders_away(&plan.layout, broker);
+        plan.leaders = placement_plan::leaders_away(&plan.layout, broker);
         if !leaders_only {
             plan.moves = ongoing_moves(&snapshot, |moving| moving.removing.contains(&broker));
-            let moves = plan::drain(&plan.layout.after(&plan.leaders), broker).map_err(|error| {
+            let moves = placement_plan::drain(&plan.layout.after(&plan.leaders), broker).map_err(|error| {
                 Failure::failed(format!("broker {broker} cannot be drained: {error}")).with_hint(
                     "add a broker first, or lower the topic's replication factor with `kafka-reassign-partitions`; nothing was changed",
                 )
@@ -162,7 +162,7 @@ impl ReassignmentPlan {
             leaders: self.leaders.iter().map(describe).collect(),
             moves: self.moves.iter().map(describe).collect(),
             bytes: self.moves.iter().map(Move::bytes_copied).fold(0, u64::saturating_add),
-            seconds: plan::estimate(&self.moves, &self.layout, rate).as_secs(),
+            seconds: placement_plan::estimate(&self.moves, &self.layout, rate).as_secs(),
             bytes_per_second: rate,
             throttled: self.throttle.is_some(),
         }

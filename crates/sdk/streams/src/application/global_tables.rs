@@ -3,7 +3,7 @@
 use super::instance_state::Process;
 use super::{ApplicationError, changelog_reader};
 use crate::serdes::BadData;
-use crate::state::GlobalId;
+use crate::task_state::GlobalId;
 use keld_client::{Client, ConsumerRecord};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, PartitionIndex, TopicName, TopicPartition};

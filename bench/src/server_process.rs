@@ -11,7 +11,7 @@ use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::command_lines::Tools;
+use crate::external_programs::Tools;
 use crate::node_identity::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
 use crate::system_under_test::Program;

@@ -17,7 +17,7 @@ use keld_types::{PartitionIndex, TopicName};
 use serde_json::json;
 
 use crate::procfs::Memory;
-use crate::server::{now, pause};
+use crate::server_process::{now, pause};
 
 /// Partitions of every topic.
 pub(crate) const PARTITIONS: u32 = 4;

@@ -17,7 +17,7 @@ use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicP
 use serde_json::{Map, Value, json};
 
 use crate::http::{Connection, get};
-use crate::server::now;
+use crate::server_process::now;
 
 /// Topics that are created with one request.
 const TOPICS_PER_REQUEST: u32 = 500;

@@ -4,7 +4,7 @@ use super::Topology;
 use super::stream::Stream;
 use crate::forwarding::Record;
 use crate::serdes::Data;
-use crate::state::{Failure, GlobalId, State, StateError};
+use crate::task_state::{Failure, GlobalId, State, StateError};
 use crate::topology_graph::{GlobalPlan, Types};
 use std::marker::PhantomData;
 

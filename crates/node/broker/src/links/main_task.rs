@@ -1,10 +1,10 @@
 //! A link's main task: refreshes the source's metadata, assigns partitions to fetchers, and on one
 //! broker syncs topics and ACLs.
 
+use super::broker_handles::Shared;
 use super::link::Link;
 use super::partition_fetch_state::FetchTarget;
-use super::shared::Shared;
-use super::topics::TopicSync;
+use super::topic_sync::TopicSync;
 use super::{acls, confirm_end_offsets, fetcher, offset_sync, source};
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;

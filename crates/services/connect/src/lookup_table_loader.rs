@@ -13,7 +13,7 @@ use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use tokio::sync::watch;
 
-use crate::decoding::decode;
+use crate::schema_decoding::decode;
 
 /// The poll timeout for the topics that `enrich` transforms read, and the interval at which the
 /// schema of a `convert` transform is refreshed.

@@ -6,7 +6,7 @@ use crate::definition::Scope;
 use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
 use crate::node::NodeConfig;
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::support_level::Support;
 use crate::topic::TopicConfig;
 

@@ -7,7 +7,7 @@ use super::support::BATCH;
 use crate::metric::Metrics;
 use crate::raw_driver::{Client, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::server::{Server, now, pause};
+use crate::server_process::{Server, now, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 

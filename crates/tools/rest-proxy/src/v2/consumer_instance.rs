@@ -12,8 +12,8 @@ use keld_types::{TopicName, TopicPartition};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::fetch::{self, PollLimits, Record};
+use crate::embedded_format::Format;
 use crate::error::{RestError, Result};
-use crate::format::Format;
 use crate::schemas::SchemaCache;
 
 /// How long a consumer may take to commit and leave its group.

@@ -1,8 +1,8 @@
 //! The log positions that bound a group's offsets on a mirror.
 
 use super::eligible_mirrors::MirrorOrigin;
-use super::pass::Pass;
-use crate::links::shared::Shared;
+use super::pass_context::Pass;
+use crate::links::broker_handles::Shared;
 use futures_util::future::join_all;
 use keld_types::{BrokerId, Offset, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::Message as _;

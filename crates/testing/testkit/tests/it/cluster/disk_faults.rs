@@ -1,7 +1,7 @@
 //! Full disks, and truncated or corrupt files on followers.
 
 use super::{Stage, create, ok};
-use crate::raw;
+use crate::raw_requests;
 use crate::support::unique;
 use keld_testkit::{ClusterPlan, SmallDisk, eventually, now_ms};
 use std::fs::{self, OpenOptions};
@@ -16,7 +16,8 @@ fn a_disk_fills_up_and_has_space_again() {
     let heavy = unique("heavy");
     create(&stage.cluster, &heavy, &[vec![4]], &[("min.insync.replicas", "1")]);
     let address = stage.cluster.node(4).bootstrap();
-    let write = || raw::produce(&address, &heavy, raw::batch_at(now_ms(), 900_000)).0;
+    let write =
+        || raw_requests::produce(&address, &heavy, raw_requests::batch_at(now_ms(), 900_000)).0;
     eventually("its leader knows the topic", || match write() {
         0 => Ok(()),
         code => Err(format!("error {code}")),

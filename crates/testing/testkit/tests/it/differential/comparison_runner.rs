@@ -1,7 +1,7 @@
 //! Sends each request to both brokers and compares the responses.
 
-use super::differences::{self, Deliberate};
 use super::flatten_response::flatten;
+use super::known_differences::{self, Deliberate};
 use bytes::Bytes;
 use keld_testkit::{Broker, CLUSTER_ID, Connection, NodeOptions, TestNode, free_port, to_hex};
 use keld_types::Uuid;
@@ -353,7 +353,7 @@ impl Pair {
         Self {
             keld: Side::start(Broker::under_test(), properties),
             kafka: Side::start(Broker::Kafka, properties),
-            deliberate: differences::read(differences),
+            deliberate: known_differences::read(differences),
             requests: 0,
             different: 0,
             unexplained: Vec::new(),
@@ -500,7 +500,7 @@ impl Pair {
         }
         self.different += 1;
         let (Outcome::Answer(ours), Outcome::Answer(theirs)) = (keld, kafka) else {
-            if !differences::covers(&mut self.deliberate, label, "<outcome>") {
+            if !known_differences::covers(&mut self.deliberate, label, "<outcome>") {
                 let short = |outcome: &Outcome| {
                     format!("{outcome:?}").chars().take(300).collect::<String>()
                 };
@@ -517,7 +517,7 @@ impl Pair {
         paths.dedup();
         for path in paths {
             let (one, two) = (ours.get(path), theirs.get(path));
-            if one == two || differences::covers(&mut self.deliberate, label, path) {
+            if one == two || known_differences::covers(&mut self.deliberate, label, path) {
                 continue;
             }
             let show = |value: Option<&String>| {
@@ -537,7 +537,7 @@ impl Pair {
         Report {
             requests: self.requests,
             unexplained: self.unexplained,
-            unused: differences::unused(&self.deliberate),
+            unused: known_differences::unused(&self.deliberate),
         }
     }
 }

@@ -6,13 +6,13 @@ use std::path::Path;
 
 use keld_types::TopicName;
 
-use super::names::{self, DeclarationFile};
+use super::file_names::{self, DeclarationFile};
 use super::prunable_resources::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
 use crate::arguments::topic_name;
 use crate::command_error::Failure;
-use crate::files::properties;
+use crate::user_files::properties;
 
 /// The cluster state that a directory of files declares for `keld apply`. A field is `None` if the
 /// directory does not declare that resource type, which is then left unmanaged.
@@ -114,7 +114,7 @@ fn each<K: Ord, V>(
             other => other,
         })
     };
-    names::files(folder, &["properties"])?.into_iter().map(read).collect()
+    file_names::files(folder, &["properties"])?.into_iter().map(read).collect()
 }
 
 fn read_topic(

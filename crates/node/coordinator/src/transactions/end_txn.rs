@@ -12,7 +12,7 @@
 //! A commit after the coordinator has aborted is fenced, not invalid (KAFKA-20785). The producer
 //! was only too slow, which its application can recover from.
 
-use super::partitions::check;
+use super::add_partitions::check;
 use super::replies::TransactionReply;
 use super::transaction::{
     Decision, Producer, Transaction, TransactionStatus, TransactionVersion, after, is_exhausted,

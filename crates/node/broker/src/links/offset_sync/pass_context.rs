@@ -2,8 +2,8 @@
 
 use super::eligible_mirrors::Mirrors;
 use super::listing::GroupKind;
+use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
-use crate::links::shared::Shared;
 use crate::links::source::Source;
 use keld_client::ClientError;
 use keld_types::{ErrorCode, GroupId};

@@ -3,7 +3,7 @@
 
 use crate::event::{Event, InboundRequest, ServedResponse};
 use crate::handle::QuorumHandle;
-use crate::rpc::{TOPIC, error_code};
+use crate::outbound_rpc::{TOPIC, error_code};
 use keld_env::Address;
 use keld_raft::{EpochReply, FetchOutcome, OffsetAndEpoch, ReplicaKey, Request, Response};
 use keld_types::{BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicId, Uuid};

@@ -20,7 +20,9 @@ use keld_tables::{
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::catalog::{Catalog, CommitOutcome};
-use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
+use crate::connector_traits::{
+    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };

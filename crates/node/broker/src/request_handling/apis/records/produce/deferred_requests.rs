@@ -7,7 +7,7 @@
 
 use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
 use super::ordering_queue::DeferredRequest;
-use super::schemas;
+use super::schema_validation;
 use crate::coordinators::transactions::{
     TransactionalProducer, Verification, VerificationError, VerificationResult,
 };
@@ -164,7 +164,7 @@ impl DeferredRequest for Batches {
     fn now(&mut self) -> Option<Reply> {
         if self.needs_schema_check {
             let mut batches = self.topics.iter_mut().flat_map(|topic| &mut topic.batches);
-            if !batches.all(|(_, batch)| schemas::check_now(&self.api, batch)) {
+            if !batches.all(|(_, batch)| schema_validation::check_now(&self.api, batch)) {
                 return None;
             }
             self.needs_schema_check = false;
@@ -178,7 +178,7 @@ impl DeferredRequest for Batches {
         Box::pin(async move {
             if self.needs_schema_check {
                 for (_, batch) in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
-                    schemas::check(&self.api, batch).await;
+                    schema_validation::check(&self.api, batch).await;
                 }
                 self.find_writer();
             }

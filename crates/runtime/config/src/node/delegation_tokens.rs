@@ -1,6 +1,6 @@
 //! Delegation token settings.
 
-use crate::parsed::Parsed;
+use crate::parsed_values::Parsed;
 use crate::tls_sasl::Secret;
 
 /// Delegation token lifetimes and the secret key that all nodes share.

@@ -1,8 +1,8 @@
 //! Plans a link's topic sync: which mirrors to create or grow, and which cannot be mirrored.
 
+use crate::broker_report::{ProblemKind, TopicProblem};
 use crate::epochs::epoch_above;
 use crate::name_filter::NameFilter;
-use crate::report::{ProblemKind, TopicProblem};
 use keld_types::{LeaderEpoch, TopicId, TopicName};
 use std::collections::BTreeMap;
 

@@ -47,7 +47,7 @@ impl Tools {
         if !folder.join("node.pem").exists() {
             let mut command = Command::new(&self.keld);
             command.args(["cert", "--host", "127.0.0.1", "--dir"]).arg(&folder);
-            crate::process::complete(command)?;
+            crate::footprint_broker::complete(command)?;
         }
         Ok(folder)
     }

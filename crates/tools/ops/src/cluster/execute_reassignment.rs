@@ -12,12 +12,12 @@ use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde::{Serialize, Serializer};
 
-use super::plan::Move;
+use super::placement_plan::Move;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::replication_throttle;
 use crate::text::plural;
-use crate::throttle;
 
 /// The maximum number of replicas that a reassignment copies to one broker at a time. More would
 /// only compete for its disk and network.
@@ -274,8 +274,9 @@ impl PlanExecutor<'_> {
         let proposed = copying().map(|change| (change.partition.clone(), change.to.clone()));
         let present = copying().map(|change| (change.partition.clone(), change.from.clone()));
         let in_flight = self.admin.list_reassignments(None).await?;
-        let movements = throttle::movements(&in_flight, &proposed.collect(), &present.collect());
-        throttle::limit(self.admin, &movements, &self.live, rate).await
+        let movements =
+            replication_throttle::movements(&in_flight, &proposed.collect(), &present.collect());
+        replication_throttle::limit(self.admin, &movements, &self.live, rate).await
     }
 
     /// Removes the throttles, unless other reassignments that may need them are in progress.
@@ -285,10 +286,10 @@ impl PlanExecutor<'_> {
                 .with_hint("when they finish, run this command again with --throttle, or `kafka-reassign-partitions --verify` with their file"));
         }
         // Also clear throttles left by an interrupted run.
-        let mut topics = throttle::throttled_topics(self.admin).await?;
+        let mut topics = replication_throttle::throttled_topics(self.admin).await?;
         topics.extend(moves.iter().map(|change| change.partition.topic.clone()));
-        throttle::clear_brokers(self.admin, &self.live).await?;
-        throttle::clear_topics(self.admin, &topics).await
+        replication_throttle::clear_brokers(self.admin, &self.live).await?;
+        replication_throttle::clear_topics(self.admin, &topics).await
     }
 }
 

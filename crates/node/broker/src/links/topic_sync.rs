@@ -1,8 +1,8 @@
 //! Topic sync, run by one broker per cluster: creates mirrors, adds partitions and copies settings.
 
+use super::broker_handles::{Shared, marks_of};
 use super::link::{Link, TopicProblems};
-use super::settings::{self, Changes};
-use super::shared::{Shared, marks_of};
+use super::mirror_topic_configs::{self, Changes};
 use keld_client::{
     ApiResult, ClientError, ClusterMetadata, ConfigEntry, ConfigResource, ConfigResourceType,
 };
@@ -151,7 +151,7 @@ impl Pass<'_> {
                 self.problems.insert(name.clone(), problem);
                 continue;
             }
-            let mut configs = settings::for_mirror(config, entries);
+            let mut configs = mirror_topic_configs::for_mirror(config, entries);
             configs.insert(MIRROR_LINK.to_owned(), self.link.name.to_string());
             configs.insert(MIRROR_SOURCE_ID.to_owned(), topic.id.to_string());
             configs.insert(MIRROR_EPOCH.to_owned(), epoch.to_string());
@@ -296,7 +296,7 @@ impl Pass<'_> {
             let own = image.config(&keld_metadata::ConfigResource::topic(name.as_str()))?;
             // The topic may have been promoted while the request was in flight.
             let is_mirror = Marks::of(Some(own)).link.as_deref() == Some(&*self.link.name);
-            let changes = settings::changes(&self.link.config, own, &entries);
+            let changes = mirror_topic_configs::changes(&self.link.config, own, &entries);
             (is_mirror && !changes.is_empty()).then_some((name, changes))
         });
         let changed: Vec<_> = changed.collect();
