@@ -73,8 +73,10 @@ impl StatusReporter {
         self.lock().restarts += 1;
     }
 
+    /// Reports that the pipe's source is running, and accepts connections at these addresses.
     pub(crate) fn listens(&self, at: Vec<String>) {
         self.lock().at = at;
+        self.is("running", "");
         self.news.notify_one();
     }
 

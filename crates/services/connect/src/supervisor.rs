@@ -32,7 +32,11 @@ pub(crate) async fn supervise(job: PipeContext) {
         let scope = TaskScope::default();
         let place = WorkerContext { env: scope.env(&job.place.env), ..job.place.clone() };
         let job = PipeContext { place, ..job.clone() };
-        job.report.is("running", "");
+        // A source with listeners runs only once they are bound, so that clients can connect.
+        match has_listeners(&job) {
+            true => job.report.is("waiting", "opening the listeners"),
+            false => job.report.is("running", ""),
+        }
         let ended = AssertUnwindSafe(once(&job)).catch_unwind().await;
         drop(scope);
         let reason = match ended {
@@ -49,6 +53,11 @@ pub(crate) async fn supervise(job: PipeContext) {
             () = timer::sleep(&*clock, pause) => job.report.restarted(),
         }
     }
+}
+
+fn has_listeners(job: &PipeContext) -> bool {
+    let PipeDirection::In { kind, .. } = &job.pipe.way else { return false };
+    kind.settings.iter().any(|setting| setting.name == "listen")
 }
 
 /// Runs a pipe once. Returns the error if it failed, or `None` if it was cancelled.

@@ -58,7 +58,7 @@ fn overall_state(state: &State, name: &str) -> (&'static str, String) {
         Some((node, status)) if status.restarts > 0 => {
             format!("restarting after a failure: see the log of node {node}")
         }
-        Some(_) => "waiting for the election of the node that runs it".to_owned(),
+        Some(_) => "starting, or waiting for the election of its node".to_owned(),
         None => NOT_RUNNING.to_owned(),
     };
     ("waiting", problem)
