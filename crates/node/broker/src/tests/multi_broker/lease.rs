@@ -16,7 +16,7 @@ struct Answers {
 }
 
 fn fetch() -> wire::FetchRequest {
-    wire::FetchRequest { max_wait_ms: 100, ..racks::fetch("", 0) }
+    wire::FetchRequest { max_wait_ms: 100, ..follower_fetching::fetch("", 0) }
 }
 
 pub(super) fn list_latest() -> wire::ListOffsetsRequest {
