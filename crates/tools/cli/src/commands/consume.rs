@@ -120,8 +120,9 @@ pub(super) struct Consume {
     /// Encoding that -J adds for non-UTF-8 bytes (value_base64 or value_hex).
     #[arg(long, value_parser = value_enums::binary(), default_value = "base64")]
     binary: Binary,
-    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema [default:
-    /// auto if --where names a field of the value, otherwise raw]
+    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema.
+    /// Without this option, a --where on fields of the value also decodes values that have a schema
+    /// [default: raw]
     #[arg(long, value_parser = value_enums::value_format())]
     value_format: Option<ValueFormat>,
     /// Skip records of aborted and open transactions.
