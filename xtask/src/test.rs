@@ -26,7 +26,7 @@ const SEPARATE_JOBS: &[&[&str]] = &[&["xtask", "guard"]];
 
 /// How long the tests may print nothing before they count as hung. It is well above the duration of
 /// the longest test, the simulation.
-const SILENCE_TIMEOUT: Duration = Duration::from_mins(20);
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Runs `cargo xtask test`: all tests and checks. `arguments`, such as a test name filter, are
 /// passed to `cargo test`.
