@@ -2,6 +2,8 @@
 
 use std::fmt::{Display, Write as _};
 
+use indicatif::{HumanBytes, HumanCount};
+
 /// Quotes a word for a POSIX shell. Use it for every name in a suggested command.
 ///
 /// Control characters are written as `$'\x1b'` escapes, so the result is safe to print and still
@@ -39,26 +41,12 @@ pub fn plural(count: impl Display, noun: &str) -> String {
 
 /// Like [`plural`], with thousands separators: `12,000 records`.
 pub fn grouped_plural(count: u64, noun: &str) -> String {
-    let digits = count.to_string();
-    let mut grouped = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    plural(grouped, noun)
+    plural(HumanCount(count), noun)
 }
 
 /// Formats a size with a binary prefix, such as `4.77 MiB`.
 pub fn human_bytes(bytes: u64) -> String {
-    const PREFIXES: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
-    match (bytes.checked_ilog(1024).unwrap_or_default() as usize).checked_sub(1) {
-        None => format!("{bytes} B"),
-        Some(at) => {
-            format!("{:.2} {}B", bytes as f64 / (1024_u64 << (10 * at)) as f64, PREFIXES[at])
-        }
-    }
+    HumanBytes(bytes).to_string()
 }
 
 #[cfg(test)]
