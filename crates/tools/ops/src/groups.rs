@@ -24,6 +24,7 @@ pub use self::reset_offsets::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
 };
 use crate::command_error::Failure;
+use crate::common_reports::Partial;
 
 /// A group member and its assignment.
 #[derive(Clone, Debug, Serialize)]
@@ -58,25 +59,17 @@ pub struct DeletedGroup {
     result: &'static str,
 }
 
-/// The result of deleting several groups, of which some may fail.
-#[derive(Debug, Default)]
-pub struct Deletion {
-    /// The groups that were deleted.
-    pub deleted: Vec<DeletedGroup>,
-    /// The error of the last group that was not deleted.
-    pub failure: Option<Failure>,
-}
-
 /// Deletes groups that have no members.
-pub async fn delete(admin: &Admin, groups: &[GroupId]) -> Result<Deletion, Failure> {
-    let mut deletion = Deletion::default();
+pub async fn delete(
+    admin: &Admin,
+    groups: &[GroupId],
+) -> Result<Partial<Vec<DeletedGroup>>, Failure> {
+    let (mut report, mut outcome) = (Vec::new(), Ok(()));
     for (group, result) in admin.delete_groups(groups).await? {
         match result {
-            Ok(()) => {
-                deletion.deleted.push(DeletedGroup { group: group.to_string(), result: "deleted" });
-            }
-            Err(error) => deletion.failure = Some(group_error(&group, &error)),
+            Ok(()) => report.push(DeletedGroup { group: group.to_string(), result: "deleted" }),
+            Err(error) => outcome = Err(group_error(&group, &error)),
         }
     }
-    Ok(deletion)
+    Ok(Partial { report, outcome })
 }

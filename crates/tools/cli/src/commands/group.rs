@@ -220,14 +220,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             let ids: Vec<GroupId> = groups.into_iter().map(GroupId::new).collect();
             let deletion = groups::delete(&connect.admin(env)?, &ids).await?;
             match shown.form() {
-                OutputFormat::Json => terminal.report(&deletion.deleted),
+                OutputFormat::Json => terminal.report(&deletion.report),
                 OutputFormat::Table => {
-                    for deleted in &deletion.deleted {
+                    for deleted in &deletion.report {
                         terminal.line(format!("deleted group {}", deleted.group));
                     }
                 }
             }
-            return deletion.failure.map_or(Ok(()), Err);
+            return deletion.outcome;
         }
     }
     Ok(())

@@ -92,6 +92,5 @@ async fn redrive(Call { admin, params }: Call) -> Handled {
 async fn delete(Call { admin, params }: Call) -> Handled {
     let names = params.non_empty::<String>("group")?;
     let ids: Vec<GroupId> = names.into_iter().map(GroupId::new).collect();
-    let deletion = groups::delete(&admin, &ids).await?;
-    deletion.failure.map_or_else(|| reply(deletion.deleted), Err)
+    reply(groups::delete(&admin, &ids).await?.into_result()?)
 }
