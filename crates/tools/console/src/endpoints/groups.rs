@@ -1,9 +1,8 @@
 //! Endpoints for groups and transactions.
 
-use keld_ops::arguments::topic_name;
 use keld_ops::command_error::Failure;
 use keld_ops::groups::{self, LagOptions, RESET_PREVIEW_NOTE, ResetRequest};
-use keld_ops::transactions;
+use keld_ops::{topics, transactions};
 use keld_types::GroupId;
 
 use crate::endpoint::{
@@ -69,12 +68,11 @@ async fn list_transactions(Call { admin, params }: Call) -> Handled {
 }
 
 async fn reset(Call { admin, params }: Call) -> Handled {
-    let topics = params.texts("topic").iter().map(|name| topic_name(name));
     let request = ResetRequest {
         group: group(&params)?,
         partitions: params.list("partition")?,
         to: params.required("to")?,
-        topics: topics.collect::<Result<_, _>>()?,
+        topics: topics::names(params.texts("topic"))?,
     };
     let plan = groups::plan_reset(&admin, &request).await?;
     if !params.flag("execute")? {

@@ -1,8 +1,8 @@
 //! Endpoints for cluster links.
 
-use keld_ops::arguments::topic_name;
 use keld_ops::command_error::Failure;
 use keld_ops::links::{self, MirrorSelection};
+use keld_ops::topics;
 
 use crate::endpoint::{
     Call, Endpoint, Handled, Param, Params, flag, get, positional, post, reply, reply_with_notes,
@@ -21,10 +21,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 ];
 
 fn selection(params: &Params) -> Result<MirrorSelection, Failure> {
-    let topics = params.texts("topic").iter().map(|name| topic_name(name));
     Ok(MirrorSelection {
         link: params.required("link")?,
-        topics: topics.collect::<Result<_, _>>()?,
+        topics: topics::names(params.texts("topic"))?,
         dry_run: params.flag("dry_run")?,
     })
 }
