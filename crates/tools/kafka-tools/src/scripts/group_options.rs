@@ -91,6 +91,22 @@ pub(super) fn check_dry_run(options: &Options) -> Outcome {
     }
 }
 
+/// Parses the `--state` list of the share and streams group scripts, ignoring case and empty items.
+/// Returns the states as they are spelled in `valid`.
+pub(super) fn parse_states(options: &Options, valid: &[&str]) -> Result<Vec<String>, Failure> {
+    let text = options.get("state").unwrap_or_default();
+    let mut states = Vec::new();
+    for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        let known = valid.iter().find(|known| known.eq_ignore_ascii_case(name));
+        let known = known.ok_or_else(|| {
+            let valid = valid.join(", ");
+            Failure::usage(format!("Invalid state list '{text}'. Valid states are: {valid}"))
+        })?;
+        states.push((*known).to_owned());
+    }
+    Ok(states)
+}
+
 /// Validates the options of `--describe`. Fails if more than one of `--members`, `--offsets` and
 /// `--state` is given, or if `--state` has a value.
 pub(super) fn check_description(options: &Options) -> Outcome {

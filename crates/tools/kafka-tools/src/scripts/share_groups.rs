@@ -10,7 +10,8 @@ use keld_types::{ErrorCode, GroupId, Offset, TopicName};
 
 use self::tables::{listing, member_table, offset_table, state_table};
 use super::group_options::{
-    ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_option_actions, with,
+    ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_option_actions, parse_states,
+    with,
 };
 use super::reset_offsets::{Kind, Plan, Resetter, csv, table};
 use crate::options::{OptionSpec, Options};
@@ -164,16 +165,7 @@ impl Command<'_> {
     }
 
     async fn list(&mut self) -> Outcome {
-        let text = self.options.get("state").unwrap_or_default();
-        let mut states = Vec::new();
-        for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let known = STATES.iter().find(|known| known.eq_ignore_ascii_case(name));
-            let known = known.ok_or_else(|| {
-                let valid = STATES.join(", ");
-                Failure::usage(format!("Invalid state list '{text}'. Valid states are: {valid}"))
-            })?;
-            states.push((*known).to_owned());
-        }
+        let states = parse_states(self.options, &STATES)?;
         let groups = self.listings(&states).await?;
         if self.options.has("state") {
             self.terminal.print(listing(&groups));

@@ -13,7 +13,7 @@ use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicName, TopicPartition};
 
 use self::tables::{PartitionLag, listing, member_table, offset_table, plan_table, state_table};
 use super::delete_offsets::delete_offsets;
-use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, with};
+use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, parse_states, with};
 use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, number, properties};
@@ -141,16 +141,7 @@ impl Command<'_> {
     }
 
     async fn list(&mut self) -> Outcome {
-        let text = self.options.get("state").unwrap_or_default();
-        let mut states = Vec::new();
-        for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let known = STATES.iter().find(|known| known.eq_ignore_ascii_case(name));
-            let known = known.ok_or_else(|| {
-                let valid = STATES.join(", ");
-                Failure::usage(format!("Invalid state list '{text}'. Valid states are: {valid}"))
-            })?;
-            states.push((*known).to_owned());
-        }
+        let states = parse_states(self.options, &STATES)?;
         let groups = self.listings(&states).await?;
         if self.options.has("state") {
             self.terminal.print(listing(&groups));
