@@ -3,8 +3,8 @@
 use clap::Subcommand;
 use keld_env::Env;
 
-use super::confirm::deletes;
 use super::{Connect, OutputArgs};
+use keld_ops::arguments::deletes_records;
 use keld_ops::command_error::Outcome;
 use keld_ops::configs::{self, AlterRequest, ConfigDoc};
 use keld_terminal::output::{OutputFormat, beside, print_list};
@@ -92,7 +92,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Config) -> Out
         }
     };
     if !request.validate_only
-        && let Some((name, _)) = request.operations.iter().find(|(name, _)| deletes(name))
+        && let Some((name, _)) = request.operations.iter().find(|(name, _)| deletes_records(name))
     {
         connect.confirm(terminal, &format!("change {name} of {resource}"))?;
     }

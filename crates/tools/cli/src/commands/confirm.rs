@@ -4,7 +4,6 @@ use std::io::BufRead as _;
 
 use super::Connect;
 use crate::profiles;
-pub(super) use keld_ops::arguments::deletes_records as deletes;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 
