@@ -97,10 +97,10 @@ struct Encoder {
 impl Encoder {
     async fn new(
         request: &Request,
+        format: Format,
         part: &'static str,
         (id, text): (Option<Integer<i32>>, Option<&str>),
     ) -> Result<Self> {
-        let format = Format::from_header(request.header("content-type"))?;
         let serializer = match (format, id, text) {
             (Format::Schema(format), Some(Integer(id)), _) => {
                 Some(request.schemas.by_id(id).await?.require_format(format)?)
@@ -141,7 +141,7 @@ impl Encoder {
 
 /// Produces records and returns an offset or an error for each.
 pub(crate) async fn records(request: &Request) -> Result<Response> {
-    Format::from_header(request.header("content-type"))?;
+    let format = Format::from_header(request.header("content-type"))?;
     let body: ProduceRequest<'_> = request.json_v2(422)?;
     let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
     let path_partition = match request.optional_param("partition") {
@@ -152,10 +152,10 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
     if path_partition.is_some_and(|index| !exists(index)) {
         return Err(RestError::partition_not_found());
     }
-    let keys =
-        Encoder::new(request, "key", (body.key_schema_id, body.key_schema.as_deref())).await?;
+    let key_schema = (body.key_schema_id, body.key_schema.as_deref());
+    let keys = Encoder::new(request, format, "key", key_schema).await?;
     let value_schema = (body.value_schema_id, body.value_schema.as_deref());
-    let values = Encoder::new(request, "value", value_schema).await?;
+    let values = Encoder::new(request, format, "value", value_schema).await?;
 
     let mut records = Vec::with_capacity(body.records.len());
     for (index, Object(record)) in body.records.iter().enumerate() {
