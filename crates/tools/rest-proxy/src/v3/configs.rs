@@ -37,7 +37,7 @@ struct Config {
     is_default: bool,
     is_read_only: bool,
     is_sensitive: bool,
-    source: Source,
+    source: &'static str,
     synonyms: Vec<Synonym>,
 }
 
@@ -45,24 +45,7 @@ struct Config {
 struct Synonym {
     name: String,
     value: Option<String>,
-    source: Source,
-}
-
-/// Where a config's value comes from.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
-enum Source {
-    #[serde(rename = "DYNAMIC_TOPIC_CONFIG")]
-    Topic,
-    #[serde(rename = "DYNAMIC_BROKER_CONFIG")]
-    Broker,
-    #[serde(rename = "DYNAMIC_DEFAULT_BROKER_CONFIG")]
-    Cluster,
-    #[serde(rename = "STATIC_BROKER_CONFIG")]
-    File,
-    #[serde(rename = "DEFAULT_CONFIG")]
-    Default,
-    #[serde(rename = "UNKNOWN")]
-    Unknown,
+    source: &'static str,
 }
 
 #[derive(Deserialize)]
@@ -103,20 +86,6 @@ struct TopicFailure {
     error: RestError,
 }
 
-impl Source {
-    /// Converts the `config_source` of a DescribeConfigs response.
-    fn from_code(code: i8) -> Self {
-        match code {
-            1 => Self::Topic,
-            2 => Self::Broker,
-            3 => Self::Cluster,
-            4 => Self::File,
-            5 => Self::Default,
-            _ => Self::Unknown,
-        }
-    }
-}
-
 impl Owner {
     /// Returns the topic, broker or other resource whose configs the request's path addresses.
     async fn from_path(request: &Request) -> Result<Self> {
@@ -151,20 +120,21 @@ impl Owner {
     fn resource<'a>(&self, request: &'a Request, entry: ConfigEntry) -> Resource<'a, Config> {
         let (kind, parent, collection) = self.layout(request);
         let location = parent.child(collection, collection.trim_end_matches('s'), &entry.name);
-        let source = Source::from_code(entry.source);
+        let source = entry.source_name();
+        let is_default = match self {
+            Self::Topic(_) => source != "DYNAMIC_TOPIC_CONFIG",
+            Self::Broker(_) | Self::Cluster(_) => entry.is_default(),
+        };
         let synonyms = entry.synonyms.into_iter().map(|synonym| Synonym {
+            source: synonym.source_name(),
             name: synonym.name,
             value: synonym.value,
-            source: Source::from_code(synonym.source),
         });
         let config = Config {
             owner: self.clone(),
             name: entry.name,
             value: entry.value,
-            is_default: match self {
-                Self::Topic(_) => source != Source::Topic,
-                Self::Broker(_) | Self::Cluster(_) => source == Source::Default,
-            },
+            is_default,
             is_read_only: entry.is_read_only,
             is_sensitive: entry.is_sensitive,
             source,
