@@ -8,7 +8,7 @@
 //! | record | 1 time, 2 severity number, 3 severity text, 5 body, 6 attributes, 9 trace, 10 span, 11 observed time, 12 event name |
 //! | value | 1 string, 2 bool, 3 int, 4 double, 5 array (1 values), 6 key-value list (1 attributes), 7 bytes |
 
-use keld_schemas::protobuf::wire::{Malformed, Raw, fields};
+use keld_schemas::protobuf::wire::{Malformed, Raw, Writer, fields};
 use keld_types::base64;
 use serde_json::{Map, Value};
 
@@ -111,28 +111,20 @@ pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
 /// Encodes the Protobuf response to an OTLP export request in which `rejected` log records were not
 /// accepted.
 pub fn partial_success(rejected: u64, message: &str) -> Vec<u8> {
-    let content =
-        [&[1 << 3], &*varint(rejected), &length_delimited(2, message.as_bytes())].concat();
-    length_delimited(1, &content)
+    let mut content = Writer::default();
+    content.number(1, rejected);
+    content.bytes(2, message.as_bytes());
+    let mut response = Writer::default();
+    response.bytes(1, &content.0);
+    response.0
 }
 
 /// Encodes the Protobuf response body for a failed OTLP export request: a `google.rpc.Status`.
 pub fn failure_status(code: u16, message: &str) -> Vec<u8> {
-    [&[1 << 3], &*varint(code.into()), &length_delimited(2, message.as_bytes())].concat()
-}
-
-fn length_delimited(number: u8, bytes: &[u8]) -> Vec<u8> {
-    [&[number << 3 | 2], &*varint(bytes.len() as u64), bytes].concat()
-}
-
-fn varint(mut number: u64) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    while number >= 0x80 {
-        bytes.push(number.to_le_bytes()[0] | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number.to_le_bytes()[0]);
-    bytes
+    let mut status = Writer::default();
+    status.number(1, code.into());
+    status.bytes(2, message.as_bytes());
+    status.0
 }
 
 /// All values of the length-delimited field `number` in `message`.
