@@ -81,11 +81,16 @@ fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Stri
         pieces.push(piece);
     }
     pieces.extend(followed.rest());
-    Ok(pieces.into_iter().map(|piece| item(options, piece, "sample", now_ns)).collect())
+    let scale = level_scale(options);
+    Ok(pieces.into_iter().map(|piece| item(scale, piece, "sample", now_ns)).collect())
 }
 
 fn bytes_max(options: &Options) -> usize {
     usize::try_from(options.number("event.bytes.max")).unwrap_or(usize::MAX)
+}
+
+fn level_scale(options: &Options) -> LevelScale {
+    LevelScale::of_name(options.text(LEVEL_SCALE.name))
 }
 
 fn begins(options: &Options) -> Result<MultilineStart, String> {
@@ -101,8 +106,7 @@ fn begins(options: &Options) -> Result<MultilineStart, String> {
     }
 }
 
-fn item(options: &Options, piece: TextSegment, path: &str, now_ns: i64) -> Item {
-    let scale = LevelScale::of_name(options.text(LEVEL_SCALE.name));
+fn item(scale: LevelScale, piece: TextSegment, path: &str, now_ns: i64) -> Item {
     let mut event = Event::of_line_scaled(&piece.text, now_ns, scale);
     event.attrs.insert("file".to_owned(), path.into());
     if piece.part > 0 {
@@ -120,6 +124,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
         let globs = options.list("paths").map(Glob::parse).collect::<Result<Vec<_>, _>>()?;
         let globs: Arc<[Glob]> = globs.into();
         let (begins, bytes_max) = (begins(options)?, bytes_max(options));
+        let scale = level_scale(options);
         let (mut positions, mut known) = Positions::begin(&ctx, PositionScope::Worker).await?;
         let mut is_new = known.remove(BEGUN).is_none();
         let mut known: BTreeMap<FileId, FilePosition> = known
@@ -189,12 +194,12 @@ fn run(ctx: SourceContext) -> SourceFuture {
                 while items.len() < EVENTS_MAX
                     && let Some(piece) = file.next_piece()
                 {
-                    items.push(item(options, piece, &file.path, now_ns));
+                    items.push(item(scale, piece, &file.path, now_ns));
                 }
                 file.is_behind = items.len() >= EVENTS_MAX;
                 if !file.is_behind {
                     items.extend(
-                        file.overdue(now).map(|piece| item(options, piece, &file.path, now_ns)),
+                        file.overdue(now).map(|piece| item(scale, piece, &file.path, now_ns)),
                     );
                 }
                 if file.is_done(now) {
