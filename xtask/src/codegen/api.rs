@@ -42,7 +42,7 @@ pub(crate) fn key(apis: &[Api<'_>]) -> String {
     for api in apis {
         let _ = writeln!(
             out,
-            "/// Key {}, versions {}.\n{} = {},",
+            "/// The Kafka API with key {}, in versions {}.\n{} = {},",
             api.key, api.request.versions, api.name, api.key
         );
     }
@@ -130,8 +130,9 @@ pub(crate) fn response(apis: &[Api<'_>]) -> String {
 
 fn enum_of<'a>(apis: &'a [Api<'a>], name: &str, part: impl Fn(&'a Api<'a>) -> &'a str) -> String {
     let mut out = format!("#[derive(Clone, Debug, PartialEq)]\npub enum {name} {{\n");
+    let kind = name.to_lowercase();
     for api in apis {
-        let _ = writeln!(out, "/// {}.\n{}({}),", api.name, api.name, part(api));
+        let _ = writeln!(out, "/// The {kind} body of the {0} API.\n{0}({1}),", api.name, part(api));
     }
     let _ = write!(
         out,

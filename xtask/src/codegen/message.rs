@@ -26,7 +26,7 @@ pub(crate) fn module(message: &Message) -> anyhow::Result<String> {
         body += &layout.emit(fields)?;
     }
     let mut out = format!(
-        "//! `{}` versions {}, flexible {}.\n\n",
+        "//! Kafka's `{}` schema. Versions: {}. Flexible versions: {}.\n\n",
         message.name, message.versions, message.flexible
     );
     out += &imports(&body);
@@ -100,14 +100,14 @@ impl Layout<'_> {
         let natural = fields.iter().all(|field| is_natural(field));
         let derive = if natural { ", Default" } else { "" };
         let mut out = format!(
-            "/// `{name}`, versions {}.\n#[derive(Clone, Debug, PartialEq{derive})]\npub struct {name} {{\n",
+            "/// The `{name}` structure of Kafka's protocol, in schema versions {}.\n#[derive(Clone, Debug, PartialEq{derive})]\npub struct {name} {{\n",
             self.versions
         );
         for field in &fields {
             let _ = writeln!(out, "{}", self.documentation(field));
             let _ = writeln!(out, "pub {}: {},", names::field(&field.name), rust_type(field));
         }
-        out += "/// Tagged fields this release does not know.\npub unknown_tagged_fields: TaggedFields,\n}\n\n";
+        out += "/// The received tagged fields that this release of Keld has no schema for.\npub unknown_tagged_fields: TaggedFields,\n}\n\n";
         if !natural {
             let _ = writeln!(out, "impl Default for {name} {{ fn default() -> Self {{ Self {{");
             for field in &fields {
@@ -142,16 +142,16 @@ impl Layout<'_> {
     }
 
     fn documentation(&self, field: &Field) -> String {
-        let mut text = format!("/// Versions {}", self.present(field));
+        let mut text = format!("/// This field is encoded in schema versions {}", self.present(field));
         let nullable = field.nullable.intersect(self.present(field));
         if !nullable.is_empty() {
-            let _ = write!(text, ", nullable {nullable}");
+            let _ = write!(text, ", may be null in versions {nullable}");
         }
         if let Some(tag) = field.tag {
-            let _ = write!(text, ", tag {tag}");
+            let _ = write!(text, ", has the tag {tag}");
         }
         if let Some(default) = &field.default {
-            let _ = write!(text, ", default {default}");
+            let _ = write!(text, ", defaults to {default}");
         }
         text.push('.');
         text

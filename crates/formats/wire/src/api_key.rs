@@ -7,187 +7,187 @@ use crate::VersionRange;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i16)]
 pub enum ApiKey {
-    /// Key 0, versions 3-13.
+    /// The Kafka API with key 0, in versions 3-13.
     Produce = 0,
-    /// Key 1, versions 4-18.
+    /// The Kafka API with key 1, in versions 4-18.
     Fetch = 1,
-    /// Key 2, versions 1-11.
+    /// The Kafka API with key 2, in versions 1-11.
     ListOffsets = 2,
-    /// Key 3, versions 0-13.
+    /// The Kafka API with key 3, in versions 0-13.
     Metadata = 3,
-    /// Key 8, versions 2-10.
+    /// The Kafka API with key 8, in versions 2-10.
     OffsetCommit = 8,
-    /// Key 9, versions 1-10.
+    /// The Kafka API with key 9, in versions 1-10.
     OffsetFetch = 9,
-    /// Key 10, versions 0-6.
+    /// The Kafka API with key 10, in versions 0-6.
     FindCoordinator = 10,
-    /// Key 11, versions 0-9.
+    /// The Kafka API with key 11, in versions 0-9.
     JoinGroup = 11,
-    /// Key 12, versions 0-4.
+    /// The Kafka API with key 12, in versions 0-4.
     Heartbeat = 12,
-    /// Key 13, versions 0-5.
+    /// The Kafka API with key 13, in versions 0-5.
     LeaveGroup = 13,
-    /// Key 14, versions 0-5.
+    /// The Kafka API with key 14, in versions 0-5.
     SyncGroup = 14,
-    /// Key 15, versions 0-6.
+    /// The Kafka API with key 15, in versions 0-6.
     DescribeGroups = 15,
-    /// Key 16, versions 0-5.
+    /// The Kafka API with key 16, in versions 0-5.
     ListGroups = 16,
-    /// Key 17, versions 0-1.
+    /// The Kafka API with key 17, in versions 0-1.
     SaslHandshake = 17,
-    /// Key 18, versions 0-5.
+    /// The Kafka API with key 18, in versions 0-5.
     ApiVersions = 18,
-    /// Key 19, versions 2-7.
+    /// The Kafka API with key 19, in versions 2-7.
     CreateTopics = 19,
-    /// Key 20, versions 1-6.
+    /// The Kafka API with key 20, in versions 1-6.
     DeleteTopics = 20,
-    /// Key 21, versions 0-2.
+    /// The Kafka API with key 21, in versions 0-2.
     DeleteRecords = 21,
-    /// Key 22, versions 0-6.
+    /// The Kafka API with key 22, in versions 0-6.
     InitProducerId = 22,
-    /// Key 23, versions 2-4.
+    /// The Kafka API with key 23, in versions 2-4.
     OffsetForLeaderEpoch = 23,
-    /// Key 24, versions 0-5.
+    /// The Kafka API with key 24, in versions 0-5.
     AddPartitionsToTxn = 24,
-    /// Key 25, versions 0-4.
+    /// The Kafka API with key 25, in versions 0-4.
     AddOffsetsToTxn = 25,
-    /// Key 26, versions 0-5.
+    /// The Kafka API with key 26, in versions 0-5.
     EndTxn = 26,
-    /// Key 27, versions 1-2.
+    /// The Kafka API with key 27, in versions 1-2.
     WriteTxnMarkers = 27,
-    /// Key 28, versions 0-6.
+    /// The Kafka API with key 28, in versions 0-6.
     TxnOffsetCommit = 28,
-    /// Key 29, versions 1-3.
+    /// The Kafka API with key 29, in versions 1-3.
     DescribeAcls = 29,
-    /// Key 30, versions 1-3.
+    /// The Kafka API with key 30, in versions 1-3.
     CreateAcls = 30,
-    /// Key 31, versions 1-3.
+    /// The Kafka API with key 31, in versions 1-3.
     DeleteAcls = 31,
-    /// Key 32, versions 1-4.
+    /// The Kafka API with key 32, in versions 1-4.
     DescribeConfigs = 32,
-    /// Key 33, versions 0-2.
+    /// The Kafka API with key 33, in versions 0-2.
     AlterConfigs = 33,
-    /// Key 34, versions 1-2.
+    /// The Kafka API with key 34, in versions 1-2.
     AlterReplicaLogDirs = 34,
-    /// Key 35, versions 1-5.
+    /// The Kafka API with key 35, in versions 1-5.
     DescribeLogDirs = 35,
-    /// Key 36, versions 0-2.
+    /// The Kafka API with key 36, in versions 0-2.
     SaslAuthenticate = 36,
-    /// Key 37, versions 0-3.
+    /// The Kafka API with key 37, in versions 0-3.
     CreatePartitions = 37,
-    /// Key 38, versions 1-3.
+    /// The Kafka API with key 38, in versions 1-3.
     CreateDelegationToken = 38,
-    /// Key 39, versions 1-2.
+    /// The Kafka API with key 39, in versions 1-2.
     RenewDelegationToken = 39,
-    /// Key 40, versions 1-2.
+    /// The Kafka API with key 40, in versions 1-2.
     ExpireDelegationToken = 40,
-    /// Key 41, versions 1-3.
+    /// The Kafka API with key 41, in versions 1-3.
     DescribeDelegationToken = 41,
-    /// Key 42, versions 0-3.
+    /// The Kafka API with key 42, in versions 0-3.
     DeleteGroups = 42,
-    /// Key 43, versions 0-2.
+    /// The Kafka API with key 43, in versions 0-2.
     ElectLeaders = 43,
-    /// Key 44, versions 0-1.
+    /// The Kafka API with key 44, in versions 0-1.
     IncrementalAlterConfigs = 44,
-    /// Key 45, versions 0-1.
+    /// The Kafka API with key 45, in versions 0-1.
     AlterPartitionReassignments = 45,
-    /// Key 46, versions 0.
+    /// The Kafka API with key 46, in versions 0.
     ListPartitionReassignments = 46,
-    /// Key 47, versions 0.
+    /// The Kafka API with key 47, in versions 0.
     OffsetDelete = 47,
-    /// Key 48, versions 0-1.
+    /// The Kafka API with key 48, in versions 0-1.
     DescribeClientQuotas = 48,
-    /// Key 49, versions 0-1.
+    /// The Kafka API with key 49, in versions 0-1.
     AlterClientQuotas = 49,
-    /// Key 50, versions 0.
+    /// The Kafka API with key 50, in versions 0.
     DescribeUserScramCredentials = 50,
-    /// Key 51, versions 0.
+    /// The Kafka API with key 51, in versions 0.
     AlterUserScramCredentials = 51,
-    /// Key 52, versions 0-2.
+    /// The Kafka API with key 52, in versions 0-2.
     Vote = 52,
-    /// Key 53, versions 0-1.
+    /// The Kafka API with key 53, in versions 0-1.
     BeginQuorumEpoch = 53,
-    /// Key 54, versions 0-1.
+    /// The Kafka API with key 54, in versions 0-1.
     EndQuorumEpoch = 54,
-    /// Key 55, versions 0-2.
+    /// The Kafka API with key 55, in versions 0-2.
     DescribeQuorum = 55,
-    /// Key 56, versions 2-3.
+    /// The Kafka API with key 56, in versions 2-3.
     AlterPartition = 56,
-    /// Key 57, versions 0-2.
+    /// The Kafka API with key 57, in versions 0-2.
     UpdateFeatures = 57,
-    /// Key 58, versions 0.
+    /// The Kafka API with key 58, in versions 0.
     Envelope = 58,
-    /// Key 59, versions 0-1.
+    /// The Kafka API with key 59, in versions 0-1.
     FetchSnapshot = 59,
-    /// Key 60, versions 0-2.
+    /// The Kafka API with key 60, in versions 0-2.
     DescribeCluster = 60,
-    /// Key 61, versions 0.
+    /// The Kafka API with key 61, in versions 0.
     DescribeProducers = 61,
-    /// Key 62, versions 0-4.
+    /// The Kafka API with key 62, in versions 0-4.
     BrokerRegistration = 62,
-    /// Key 63, versions 0-2.
+    /// The Kafka API with key 63, in versions 0-2.
     BrokerHeartbeat = 63,
-    /// Key 64, versions 0.
+    /// The Kafka API with key 64, in versions 0.
     UnregisterBroker = 64,
-    /// Key 65, versions 0.
+    /// The Kafka API with key 65, in versions 0.
     DescribeTransactions = 65,
-    /// Key 66, versions 0-2.
+    /// The Kafka API with key 66, in versions 0-2.
     ListTransactions = 66,
-    /// Key 67, versions 0.
+    /// The Kafka API with key 67, in versions 0.
     AllocateProducerIds = 67,
-    /// Key 68, versions 0-1.
+    /// The Kafka API with key 68, in versions 0-1.
     ConsumerGroupHeartbeat = 68,
-    /// Key 69, versions 0-1.
+    /// The Kafka API with key 69, in versions 0-1.
     ConsumerGroupDescribe = 69,
-    /// Key 70, versions 0.
+    /// The Kafka API with key 70, in versions 0.
     ControllerRegistration = 70,
-    /// Key 71, versions 0.
+    /// The Kafka API with key 71, in versions 0.
     GetTelemetrySubscriptions = 71,
-    /// Key 72, versions 0.
+    /// The Kafka API with key 72, in versions 0.
     PushTelemetry = 72,
-    /// Key 73, versions 0.
+    /// The Kafka API with key 73, in versions 0.
     AssignReplicasToDirs = 73,
-    /// Key 74, versions 0-1.
+    /// The Kafka API with key 74, in versions 0-1.
     ListConfigResources = 74,
-    /// Key 75, versions 0.
+    /// The Kafka API with key 75, in versions 0.
     DescribeTopicPartitions = 75,
-    /// Key 76, versions 1.
+    /// The Kafka API with key 76, in versions 1.
     ShareGroupHeartbeat = 76,
-    /// Key 77, versions 1.
+    /// The Kafka API with key 77, in versions 1.
     ShareGroupDescribe = 77,
-    /// Key 78, versions 1-2.
+    /// The Kafka API with key 78, in versions 1-2.
     ShareFetch = 78,
-    /// Key 79, versions 1-2.
+    /// The Kafka API with key 79, in versions 1-2.
     ShareAcknowledge = 79,
-    /// Key 80, versions 0-1.
+    /// The Kafka API with key 80, in versions 0-1.
     AddRaftVoter = 80,
-    /// Key 81, versions 0.
+    /// The Kafka API with key 81, in versions 0.
     RemoveRaftVoter = 81,
-    /// Key 82, versions 0.
+    /// The Kafka API with key 82, in versions 0.
     UpdateRaftVoter = 82,
-    /// Key 83, versions 0.
+    /// The Kafka API with key 83, in versions 0.
     InitializeShareGroupState = 83,
-    /// Key 84, versions 0.
+    /// The Kafka API with key 84, in versions 0.
     ReadShareGroupState = 84,
-    /// Key 85, versions 0-1.
+    /// The Kafka API with key 85, in versions 0-1.
     WriteShareGroupState = 85,
-    /// Key 86, versions 0.
+    /// The Kafka API with key 86, in versions 0.
     DeleteShareGroupState = 86,
-    /// Key 87, versions 0-1.
+    /// The Kafka API with key 87, in versions 0-1.
     ReadShareGroupStateSummary = 87,
-    /// Key 88, versions 0-1.
+    /// The Kafka API with key 88, in versions 0-1.
     StreamsGroupHeartbeat = 88,
-    /// Key 89, versions 0-1.
+    /// The Kafka API with key 89, in versions 0-1.
     StreamsGroupDescribe = 89,
-    /// Key 90, versions 0-1.
+    /// The Kafka API with key 90, in versions 0-1.
     DescribeShareGroupOffsets = 90,
-    /// Key 91, versions 0.
+    /// The Kafka API with key 91, in versions 0.
     AlterShareGroupOffsets = 91,
-    /// Key 92, versions 0.
+    /// The Kafka API with key 92, in versions 0.
     DeleteShareGroupOffsets = 92,
-    /// Key 93, versions 0.
+    /// The Kafka API with key 93, in versions 0.
     StreamsGroupTopologyDescriptionUpdate = 93,
-    /// Key 94, versions 0.
+    /// The Kafka API with key 94, in versions 0.
     UnregisterController = 94,
 }
 

@@ -65,187 +65,187 @@ use crate::{ApiKey, Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, 
 /// The body of any request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// Produce.
+    /// The request body of the Produce API.
     Produce(ProduceRequest),
-    /// Fetch.
+    /// The request body of the Fetch API.
     Fetch(FetchRequest),
-    /// ListOffsets.
+    /// The request body of the ListOffsets API.
     ListOffsets(ListOffsetsRequest),
-    /// Metadata.
+    /// The request body of the Metadata API.
     Metadata(MetadataRequest),
-    /// OffsetCommit.
+    /// The request body of the OffsetCommit API.
     OffsetCommit(OffsetCommitRequest),
-    /// OffsetFetch.
+    /// The request body of the OffsetFetch API.
     OffsetFetch(OffsetFetchRequest),
-    /// FindCoordinator.
+    /// The request body of the FindCoordinator API.
     FindCoordinator(FindCoordinatorRequest),
-    /// JoinGroup.
+    /// The request body of the JoinGroup API.
     JoinGroup(JoinGroupRequest),
-    /// Heartbeat.
+    /// The request body of the Heartbeat API.
     Heartbeat(HeartbeatRequest),
-    /// LeaveGroup.
+    /// The request body of the LeaveGroup API.
     LeaveGroup(LeaveGroupRequest),
-    /// SyncGroup.
+    /// The request body of the SyncGroup API.
     SyncGroup(SyncGroupRequest),
-    /// DescribeGroups.
+    /// The request body of the DescribeGroups API.
     DescribeGroups(DescribeGroupsRequest),
-    /// ListGroups.
+    /// The request body of the ListGroups API.
     ListGroups(ListGroupsRequest),
-    /// SaslHandshake.
+    /// The request body of the SaslHandshake API.
     SaslHandshake(SaslHandshakeRequest),
-    /// ApiVersions.
+    /// The request body of the ApiVersions API.
     ApiVersions(ApiVersionsRequest),
-    /// CreateTopics.
+    /// The request body of the CreateTopics API.
     CreateTopics(CreateTopicsRequest),
-    /// DeleteTopics.
+    /// The request body of the DeleteTopics API.
     DeleteTopics(DeleteTopicsRequest),
-    /// DeleteRecords.
+    /// The request body of the DeleteRecords API.
     DeleteRecords(DeleteRecordsRequest),
-    /// InitProducerId.
+    /// The request body of the InitProducerId API.
     InitProducerId(InitProducerIdRequest),
-    /// OffsetForLeaderEpoch.
+    /// The request body of the OffsetForLeaderEpoch API.
     OffsetForLeaderEpoch(OffsetForLeaderEpochRequest),
-    /// AddPartitionsToTxn.
+    /// The request body of the AddPartitionsToTxn API.
     AddPartitionsToTxn(AddPartitionsToTxnRequest),
-    /// AddOffsetsToTxn.
+    /// The request body of the AddOffsetsToTxn API.
     AddOffsetsToTxn(AddOffsetsToTxnRequest),
-    /// EndTxn.
+    /// The request body of the EndTxn API.
     EndTxn(EndTxnRequest),
-    /// WriteTxnMarkers.
+    /// The request body of the WriteTxnMarkers API.
     WriteTxnMarkers(WriteTxnMarkersRequest),
-    /// TxnOffsetCommit.
+    /// The request body of the TxnOffsetCommit API.
     TxnOffsetCommit(TxnOffsetCommitRequest),
-    /// DescribeAcls.
+    /// The request body of the DescribeAcls API.
     DescribeAcls(DescribeAclsRequest),
-    /// CreateAcls.
+    /// The request body of the CreateAcls API.
     CreateAcls(CreateAclsRequest),
-    /// DeleteAcls.
+    /// The request body of the DeleteAcls API.
     DeleteAcls(DeleteAclsRequest),
-    /// DescribeConfigs.
+    /// The request body of the DescribeConfigs API.
     DescribeConfigs(DescribeConfigsRequest),
-    /// AlterConfigs.
+    /// The request body of the AlterConfigs API.
     AlterConfigs(AlterConfigsRequest),
-    /// AlterReplicaLogDirs.
+    /// The request body of the AlterReplicaLogDirs API.
     AlterReplicaLogDirs(AlterReplicaLogDirsRequest),
-    /// DescribeLogDirs.
+    /// The request body of the DescribeLogDirs API.
     DescribeLogDirs(DescribeLogDirsRequest),
-    /// SaslAuthenticate.
+    /// The request body of the SaslAuthenticate API.
     SaslAuthenticate(SaslAuthenticateRequest),
-    /// CreatePartitions.
+    /// The request body of the CreatePartitions API.
     CreatePartitions(CreatePartitionsRequest),
-    /// CreateDelegationToken.
+    /// The request body of the CreateDelegationToken API.
     CreateDelegationToken(CreateDelegationTokenRequest),
-    /// RenewDelegationToken.
+    /// The request body of the RenewDelegationToken API.
     RenewDelegationToken(RenewDelegationTokenRequest),
-    /// ExpireDelegationToken.
+    /// The request body of the ExpireDelegationToken API.
     ExpireDelegationToken(ExpireDelegationTokenRequest),
-    /// DescribeDelegationToken.
+    /// The request body of the DescribeDelegationToken API.
     DescribeDelegationToken(DescribeDelegationTokenRequest),
-    /// DeleteGroups.
+    /// The request body of the DeleteGroups API.
     DeleteGroups(DeleteGroupsRequest),
-    /// ElectLeaders.
+    /// The request body of the ElectLeaders API.
     ElectLeaders(ElectLeadersRequest),
-    /// IncrementalAlterConfigs.
+    /// The request body of the IncrementalAlterConfigs API.
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
-    /// AlterPartitionReassignments.
+    /// The request body of the AlterPartitionReassignments API.
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
-    /// ListPartitionReassignments.
+    /// The request body of the ListPartitionReassignments API.
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
-    /// OffsetDelete.
+    /// The request body of the OffsetDelete API.
     OffsetDelete(OffsetDeleteRequest),
-    /// DescribeClientQuotas.
+    /// The request body of the DescribeClientQuotas API.
     DescribeClientQuotas(DescribeClientQuotasRequest),
-    /// AlterClientQuotas.
+    /// The request body of the AlterClientQuotas API.
     AlterClientQuotas(AlterClientQuotasRequest),
-    /// DescribeUserScramCredentials.
+    /// The request body of the DescribeUserScramCredentials API.
     DescribeUserScramCredentials(DescribeUserScramCredentialsRequest),
-    /// AlterUserScramCredentials.
+    /// The request body of the AlterUserScramCredentials API.
     AlterUserScramCredentials(AlterUserScramCredentialsRequest),
-    /// Vote.
+    /// The request body of the Vote API.
     Vote(VoteRequest),
-    /// BeginQuorumEpoch.
+    /// The request body of the BeginQuorumEpoch API.
     BeginQuorumEpoch(BeginQuorumEpochRequest),
-    /// EndQuorumEpoch.
+    /// The request body of the EndQuorumEpoch API.
     EndQuorumEpoch(EndQuorumEpochRequest),
-    /// DescribeQuorum.
+    /// The request body of the DescribeQuorum API.
     DescribeQuorum(DescribeQuorumRequest),
-    /// AlterPartition.
+    /// The request body of the AlterPartition API.
     AlterPartition(AlterPartitionRequest),
-    /// UpdateFeatures.
+    /// The request body of the UpdateFeatures API.
     UpdateFeatures(UpdateFeaturesRequest),
-    /// Envelope.
+    /// The request body of the Envelope API.
     Envelope(EnvelopeRequest),
-    /// FetchSnapshot.
+    /// The request body of the FetchSnapshot API.
     FetchSnapshot(FetchSnapshotRequest),
-    /// DescribeCluster.
+    /// The request body of the DescribeCluster API.
     DescribeCluster(DescribeClusterRequest),
-    /// DescribeProducers.
+    /// The request body of the DescribeProducers API.
     DescribeProducers(DescribeProducersRequest),
-    /// BrokerRegistration.
+    /// The request body of the BrokerRegistration API.
     BrokerRegistration(BrokerRegistrationRequest),
-    /// BrokerHeartbeat.
+    /// The request body of the BrokerHeartbeat API.
     BrokerHeartbeat(BrokerHeartbeatRequest),
-    /// UnregisterBroker.
+    /// The request body of the UnregisterBroker API.
     UnregisterBroker(UnregisterBrokerRequest),
-    /// DescribeTransactions.
+    /// The request body of the DescribeTransactions API.
     DescribeTransactions(DescribeTransactionsRequest),
-    /// ListTransactions.
+    /// The request body of the ListTransactions API.
     ListTransactions(ListTransactionsRequest),
-    /// AllocateProducerIds.
+    /// The request body of the AllocateProducerIds API.
     AllocateProducerIds(AllocateProducerIdsRequest),
-    /// ConsumerGroupHeartbeat.
+    /// The request body of the ConsumerGroupHeartbeat API.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
-    /// ConsumerGroupDescribe.
+    /// The request body of the ConsumerGroupDescribe API.
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
-    /// ControllerRegistration.
+    /// The request body of the ControllerRegistration API.
     ControllerRegistration(ControllerRegistrationRequest),
-    /// GetTelemetrySubscriptions.
+    /// The request body of the GetTelemetrySubscriptions API.
     GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest),
-    /// PushTelemetry.
+    /// The request body of the PushTelemetry API.
     PushTelemetry(PushTelemetryRequest),
-    /// AssignReplicasToDirs.
+    /// The request body of the AssignReplicasToDirs API.
     AssignReplicasToDirs(AssignReplicasToDirsRequest),
-    /// ListConfigResources.
+    /// The request body of the ListConfigResources API.
     ListConfigResources(ListConfigResourcesRequest),
-    /// DescribeTopicPartitions.
+    /// The request body of the DescribeTopicPartitions API.
     DescribeTopicPartitions(DescribeTopicPartitionsRequest),
-    /// ShareGroupHeartbeat.
+    /// The request body of the ShareGroupHeartbeat API.
     ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
-    /// ShareGroupDescribe.
+    /// The request body of the ShareGroupDescribe API.
     ShareGroupDescribe(ShareGroupDescribeRequest),
-    /// ShareFetch.
+    /// The request body of the ShareFetch API.
     ShareFetch(ShareFetchRequest),
-    /// ShareAcknowledge.
+    /// The request body of the ShareAcknowledge API.
     ShareAcknowledge(ShareAcknowledgeRequest),
-    /// AddRaftVoter.
+    /// The request body of the AddRaftVoter API.
     AddRaftVoter(AddRaftVoterRequest),
-    /// RemoveRaftVoter.
+    /// The request body of the RemoveRaftVoter API.
     RemoveRaftVoter(RemoveRaftVoterRequest),
-    /// UpdateRaftVoter.
+    /// The request body of the UpdateRaftVoter API.
     UpdateRaftVoter(UpdateRaftVoterRequest),
-    /// InitializeShareGroupState.
+    /// The request body of the InitializeShareGroupState API.
     InitializeShareGroupState(InitializeShareGroupStateRequest),
-    /// ReadShareGroupState.
+    /// The request body of the ReadShareGroupState API.
     ReadShareGroupState(ReadShareGroupStateRequest),
-    /// WriteShareGroupState.
+    /// The request body of the WriteShareGroupState API.
     WriteShareGroupState(WriteShareGroupStateRequest),
-    /// DeleteShareGroupState.
+    /// The request body of the DeleteShareGroupState API.
     DeleteShareGroupState(DeleteShareGroupStateRequest),
-    /// ReadShareGroupStateSummary.
+    /// The request body of the ReadShareGroupStateSummary API.
     ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest),
-    /// StreamsGroupHeartbeat.
+    /// The request body of the StreamsGroupHeartbeat API.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest),
-    /// StreamsGroupDescribe.
+    /// The request body of the StreamsGroupDescribe API.
     StreamsGroupDescribe(StreamsGroupDescribeRequest),
-    /// DescribeShareGroupOffsets.
+    /// The request body of the DescribeShareGroupOffsets API.
     DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest),
-    /// AlterShareGroupOffsets.
+    /// The request body of the AlterShareGroupOffsets API.
     AlterShareGroupOffsets(AlterShareGroupOffsetsRequest),
-    /// DeleteShareGroupOffsets.
+    /// The request body of the DeleteShareGroupOffsets API.
     DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest),
-    /// StreamsGroupTopologyDescriptionUpdate.
+    /// The request body of the StreamsGroupTopologyDescriptionUpdate API.
     StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateRequest),
-    /// UnregisterController.
+    /// The request body of the UnregisterController API.
     UnregisterController(UnregisterControllerRequest),
 }
 

@@ -37,187 +37,187 @@ use crate::{ApiKey, Decode, DecodeError, Decoder, Encode, EncodeError, Encoder};
 /// The body of any response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
-    /// Produce.
+    /// The response body of the Produce API.
     Produce(ProduceResponse),
-    /// Fetch.
+    /// The response body of the Fetch API.
     Fetch(FetchResponse),
-    /// ListOffsets.
+    /// The response body of the ListOffsets API.
     ListOffsets(ListOffsetsResponse),
-    /// Metadata.
+    /// The response body of the Metadata API.
     Metadata(MetadataResponse),
-    /// OffsetCommit.
+    /// The response body of the OffsetCommit API.
     OffsetCommit(OffsetCommitResponse),
-    /// OffsetFetch.
+    /// The response body of the OffsetFetch API.
     OffsetFetch(OffsetFetchResponse),
-    /// FindCoordinator.
+    /// The response body of the FindCoordinator API.
     FindCoordinator(FindCoordinatorResponse),
-    /// JoinGroup.
+    /// The response body of the JoinGroup API.
     JoinGroup(JoinGroupResponse),
-    /// Heartbeat.
+    /// The response body of the Heartbeat API.
     Heartbeat(HeartbeatResponse),
-    /// LeaveGroup.
+    /// The response body of the LeaveGroup API.
     LeaveGroup(LeaveGroupResponse),
-    /// SyncGroup.
+    /// The response body of the SyncGroup API.
     SyncGroup(SyncGroupResponse),
-    /// DescribeGroups.
+    /// The response body of the DescribeGroups API.
     DescribeGroups(DescribeGroupsResponse),
-    /// ListGroups.
+    /// The response body of the ListGroups API.
     ListGroups(ListGroupsResponse),
-    /// SaslHandshake.
+    /// The response body of the SaslHandshake API.
     SaslHandshake(SaslHandshakeResponse),
-    /// ApiVersions.
+    /// The response body of the ApiVersions API.
     ApiVersions(ApiVersionsResponse),
-    /// CreateTopics.
+    /// The response body of the CreateTopics API.
     CreateTopics(CreateTopicsResponse),
-    /// DeleteTopics.
+    /// The response body of the DeleteTopics API.
     DeleteTopics(DeleteTopicsResponse),
-    /// DeleteRecords.
+    /// The response body of the DeleteRecords API.
     DeleteRecords(DeleteRecordsResponse),
-    /// InitProducerId.
+    /// The response body of the InitProducerId API.
     InitProducerId(InitProducerIdResponse),
-    /// OffsetForLeaderEpoch.
+    /// The response body of the OffsetForLeaderEpoch API.
     OffsetForLeaderEpoch(OffsetForLeaderEpochResponse),
-    /// AddPartitionsToTxn.
+    /// The response body of the AddPartitionsToTxn API.
     AddPartitionsToTxn(AddPartitionsToTxnResponse),
-    /// AddOffsetsToTxn.
+    /// The response body of the AddOffsetsToTxn API.
     AddOffsetsToTxn(AddOffsetsToTxnResponse),
-    /// EndTxn.
+    /// The response body of the EndTxn API.
     EndTxn(EndTxnResponse),
-    /// WriteTxnMarkers.
+    /// The response body of the WriteTxnMarkers API.
     WriteTxnMarkers(WriteTxnMarkersResponse),
-    /// TxnOffsetCommit.
+    /// The response body of the TxnOffsetCommit API.
     TxnOffsetCommit(TxnOffsetCommitResponse),
-    /// DescribeAcls.
+    /// The response body of the DescribeAcls API.
     DescribeAcls(DescribeAclsResponse),
-    /// CreateAcls.
+    /// The response body of the CreateAcls API.
     CreateAcls(CreateAclsResponse),
-    /// DeleteAcls.
+    /// The response body of the DeleteAcls API.
     DeleteAcls(DeleteAclsResponse),
-    /// DescribeConfigs.
+    /// The response body of the DescribeConfigs API.
     DescribeConfigs(DescribeConfigsResponse),
-    /// AlterConfigs.
+    /// The response body of the AlterConfigs API.
     AlterConfigs(AlterConfigsResponse),
-    /// AlterReplicaLogDirs.
+    /// The response body of the AlterReplicaLogDirs API.
     AlterReplicaLogDirs(AlterReplicaLogDirsResponse),
-    /// DescribeLogDirs.
+    /// The response body of the DescribeLogDirs API.
     DescribeLogDirs(DescribeLogDirsResponse),
-    /// SaslAuthenticate.
+    /// The response body of the SaslAuthenticate API.
     SaslAuthenticate(SaslAuthenticateResponse),
-    /// CreatePartitions.
+    /// The response body of the CreatePartitions API.
     CreatePartitions(CreatePartitionsResponse),
-    /// CreateDelegationToken.
+    /// The response body of the CreateDelegationToken API.
     CreateDelegationToken(CreateDelegationTokenResponse),
-    /// RenewDelegationToken.
+    /// The response body of the RenewDelegationToken API.
     RenewDelegationToken(RenewDelegationTokenResponse),
-    /// ExpireDelegationToken.
+    /// The response body of the ExpireDelegationToken API.
     ExpireDelegationToken(ExpireDelegationTokenResponse),
-    /// DescribeDelegationToken.
+    /// The response body of the DescribeDelegationToken API.
     DescribeDelegationToken(DescribeDelegationTokenResponse),
-    /// DeleteGroups.
+    /// The response body of the DeleteGroups API.
     DeleteGroups(DeleteGroupsResponse),
-    /// ElectLeaders.
+    /// The response body of the ElectLeaders API.
     ElectLeaders(ElectLeadersResponse),
-    /// IncrementalAlterConfigs.
+    /// The response body of the IncrementalAlterConfigs API.
     IncrementalAlterConfigs(IncrementalAlterConfigsResponse),
-    /// AlterPartitionReassignments.
+    /// The response body of the AlterPartitionReassignments API.
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
-    /// ListPartitionReassignments.
+    /// The response body of the ListPartitionReassignments API.
     ListPartitionReassignments(ListPartitionReassignmentsResponse),
-    /// OffsetDelete.
+    /// The response body of the OffsetDelete API.
     OffsetDelete(OffsetDeleteResponse),
-    /// DescribeClientQuotas.
+    /// The response body of the DescribeClientQuotas API.
     DescribeClientQuotas(DescribeClientQuotasResponse),
-    /// AlterClientQuotas.
+    /// The response body of the AlterClientQuotas API.
     AlterClientQuotas(AlterClientQuotasResponse),
-    /// DescribeUserScramCredentials.
+    /// The response body of the DescribeUserScramCredentials API.
     DescribeUserScramCredentials(DescribeUserScramCredentialsResponse),
-    /// AlterUserScramCredentials.
+    /// The response body of the AlterUserScramCredentials API.
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
-    /// Vote.
+    /// The response body of the Vote API.
     Vote(VoteResponse),
-    /// BeginQuorumEpoch.
+    /// The response body of the BeginQuorumEpoch API.
     BeginQuorumEpoch(BeginQuorumEpochResponse),
-    /// EndQuorumEpoch.
+    /// The response body of the EndQuorumEpoch API.
     EndQuorumEpoch(EndQuorumEpochResponse),
-    /// DescribeQuorum.
+    /// The response body of the DescribeQuorum API.
     DescribeQuorum(DescribeQuorumResponse),
-    /// AlterPartition.
+    /// The response body of the AlterPartition API.
     AlterPartition(AlterPartitionResponse),
-    /// UpdateFeatures.
+    /// The response body of the UpdateFeatures API.
     UpdateFeatures(UpdateFeaturesResponse),
-    /// Envelope.
+    /// The response body of the Envelope API.
     Envelope(EnvelopeResponse),
-    /// FetchSnapshot.
+    /// The response body of the FetchSnapshot API.
     FetchSnapshot(FetchSnapshotResponse),
-    /// DescribeCluster.
+    /// The response body of the DescribeCluster API.
     DescribeCluster(DescribeClusterResponse),
-    /// DescribeProducers.
+    /// The response body of the DescribeProducers API.
     DescribeProducers(DescribeProducersResponse),
-    /// BrokerRegistration.
+    /// The response body of the BrokerRegistration API.
     BrokerRegistration(BrokerRegistrationResponse),
-    /// BrokerHeartbeat.
+    /// The response body of the BrokerHeartbeat API.
     BrokerHeartbeat(BrokerHeartbeatResponse),
-    /// UnregisterBroker.
+    /// The response body of the UnregisterBroker API.
     UnregisterBroker(UnregisterBrokerResponse),
-    /// DescribeTransactions.
+    /// The response body of the DescribeTransactions API.
     DescribeTransactions(DescribeTransactionsResponse),
-    /// ListTransactions.
+    /// The response body of the ListTransactions API.
     ListTransactions(ListTransactionsResponse),
-    /// AllocateProducerIds.
+    /// The response body of the AllocateProducerIds API.
     AllocateProducerIds(AllocateProducerIdsResponse),
-    /// ConsumerGroupHeartbeat.
+    /// The response body of the ConsumerGroupHeartbeat API.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// ConsumerGroupDescribe.
+    /// The response body of the ConsumerGroupDescribe API.
     ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
-    /// ControllerRegistration.
+    /// The response body of the ControllerRegistration API.
     ControllerRegistration(ControllerRegistrationResponse),
-    /// GetTelemetrySubscriptions.
+    /// The response body of the GetTelemetrySubscriptions API.
     GetTelemetrySubscriptions(GetTelemetrySubscriptionsResponse),
-    /// PushTelemetry.
+    /// The response body of the PushTelemetry API.
     PushTelemetry(PushTelemetryResponse),
-    /// AssignReplicasToDirs.
+    /// The response body of the AssignReplicasToDirs API.
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
-    /// ListConfigResources.
+    /// The response body of the ListConfigResources API.
     ListConfigResources(ListConfigResourcesResponse),
-    /// DescribeTopicPartitions.
+    /// The response body of the DescribeTopicPartitions API.
     DescribeTopicPartitions(DescribeTopicPartitionsResponse),
-    /// ShareGroupHeartbeat.
+    /// The response body of the ShareGroupHeartbeat API.
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
-    /// ShareGroupDescribe.
+    /// The response body of the ShareGroupDescribe API.
     ShareGroupDescribe(ShareGroupDescribeResponse),
-    /// ShareFetch.
+    /// The response body of the ShareFetch API.
     ShareFetch(ShareFetchResponse),
-    /// ShareAcknowledge.
+    /// The response body of the ShareAcknowledge API.
     ShareAcknowledge(ShareAcknowledgeResponse),
-    /// AddRaftVoter.
+    /// The response body of the AddRaftVoter API.
     AddRaftVoter(AddRaftVoterResponse),
-    /// RemoveRaftVoter.
+    /// The response body of the RemoveRaftVoter API.
     RemoveRaftVoter(RemoveRaftVoterResponse),
-    /// UpdateRaftVoter.
+    /// The response body of the UpdateRaftVoter API.
     UpdateRaftVoter(UpdateRaftVoterResponse),
-    /// InitializeShareGroupState.
+    /// The response body of the InitializeShareGroupState API.
     InitializeShareGroupState(InitializeShareGroupStateResponse),
-    /// ReadShareGroupState.
+    /// The response body of the ReadShareGroupState API.
     ReadShareGroupState(ReadShareGroupStateResponse),
-    /// WriteShareGroupState.
+    /// The response body of the WriteShareGroupState API.
     WriteShareGroupState(WriteShareGroupStateResponse),
-    /// DeleteShareGroupState.
+    /// The response body of the DeleteShareGroupState API.
     DeleteShareGroupState(DeleteShareGroupStateResponse),
-    /// ReadShareGroupStateSummary.
+    /// The response body of the ReadShareGroupStateSummary API.
     ReadShareGroupStateSummary(ReadShareGroupStateSummaryResponse),
-    /// StreamsGroupHeartbeat.
+    /// The response body of the StreamsGroupHeartbeat API.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse),
-    /// StreamsGroupDescribe.
+    /// The response body of the StreamsGroupDescribe API.
     StreamsGroupDescribe(StreamsGroupDescribeResponse),
-    /// DescribeShareGroupOffsets.
+    /// The response body of the DescribeShareGroupOffsets API.
     DescribeShareGroupOffsets(DescribeShareGroupOffsetsResponse),
-    /// AlterShareGroupOffsets.
+    /// The response body of the AlterShareGroupOffsets API.
     AlterShareGroupOffsets(AlterShareGroupOffsetsResponse),
-    /// DeleteShareGroupOffsets.
+    /// The response body of the DeleteShareGroupOffsets API.
     DeleteShareGroupOffsets(DeleteShareGroupOffsetsResponse),
-    /// StreamsGroupTopologyDescriptionUpdate.
+    /// The response body of the StreamsGroupTopologyDescriptionUpdate API.
     StreamsGroupTopologyDescriptionUpdate(StreamsGroupTopologyDescriptionUpdateResponse),
-    /// UnregisterController.
+    /// The response body of the UnregisterController API.
     UnregisterController(UnregisterControllerResponse),
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerProtocolAssignment` versions 0-3, flexible none.
+//! Kafka's `ConsumerProtocolAssignment` schema. Versions: 0-3. Flexible versions: none.
 
 use bytes::Bytes;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerProtocolAssignment`, versions 0-3.
+/// The `ConsumerProtocolAssignment` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerProtocolAssignment {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub assigned_partitions: Vec<TopicPartition>,
-    /// Versions 0-3, nullable 0-3, default null.
+    /// This field is encoded in schema versions 0-3, may be null in versions 0-3, defaults to null.
     pub user_data: Option<Bytes>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -62,14 +62,14 @@ impl Decode for ConsumerProtocolAssignment {
     }
 }
 
-/// `TopicPartition`, versions 0-3.
+/// The `TopicPartition` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartition {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub topic: Str,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerProtocolSubscription` versions 0-3, flexible none.
+//! Kafka's `ConsumerProtocolSubscription` schema. Versions: 0-3. Flexible versions: none.
 
 use bytes::Bytes;
 
@@ -8,20 +8,20 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerProtocolSubscription`, versions 0-3.
+/// The `ConsumerProtocolSubscription` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConsumerProtocolSubscription {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub topics: Vec<Str>,
-    /// Versions 0-3, nullable 0-3, default null.
+    /// This field is encoded in schema versions 0-3, may be null in versions 0-3, defaults to null.
     pub user_data: Option<Bytes>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub owned_partitions: Vec<TopicPartition>,
-    /// Versions 2-3, default -1.
+    /// This field is encoded in schema versions 2-3, defaults to -1.
     pub generation_id: i32,
-    /// Versions 3, nullable 3, default null.
+    /// This field is encoded in schema versions 3, may be null in versions 3, defaults to null.
     pub rack_id: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -107,14 +107,14 @@ impl Decode for ConsumerProtocolSubscription {
     }
 }
 
-/// `TopicPartition`, versions 1-3.
+/// The `TopicPartition` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartition {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub topic: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

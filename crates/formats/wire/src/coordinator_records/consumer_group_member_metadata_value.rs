@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupMemberMetadataValue` versions 0, flexible 0+.
+//! Kafka's `ConsumerGroupMemberMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 
@@ -8,28 +8,28 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerGroupMemberMetadataValue`, versions 0.
+/// The `ConsumerGroupMemberMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConsumerGroupMemberMetadataValue {
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub instance_id: Option<Str>,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub rack_id: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subscribed_topic_names: Vec<Str>,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub subscribed_topic_regex: Option<Str>,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub rebalance_timeout_ms: i32,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub server_assignor: Option<Str>,
-    /// Versions 0, nullable 0, tag 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0, has the tag 0.
     pub classic_member_metadata: Option<ClassicMemberMetadata>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -148,14 +148,14 @@ impl Decode for ConsumerGroupMemberMetadataValue {
     }
 }
 
-/// `ClassicMemberMetadata`, versions 0.
+/// The `ClassicMemberMetadata` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ClassicMemberMetadata {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub session_timeout_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub supported_protocols: Vec<ClassicProtocol>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -187,14 +187,14 @@ impl Decode for ClassicMemberMetadata {
     }
 }
 
-/// `ClassicProtocol`, versions 0.
+/// The `ClassicProtocol` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ClassicProtocol {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub metadata: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupPartitionMetadataValue` versions 0, flexible 0+.
+//! Kafka's `ConsumerGroupPartitionMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerGroupPartitionMetadataValue`, versions 0.
+/// The `ConsumerGroupPartitionMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerGroupPartitionMetadataValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<TopicMetadata>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -49,18 +49,18 @@ impl Decode for ConsumerGroupPartitionMetadataValue {
     }
 }
 
-/// `TopicMetadata`, versions 0.
+/// The `TopicMetadata` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicMetadata {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub num_partitions: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_metadata: Vec<PartitionMetadata>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -87,14 +87,14 @@ impl Decode for TopicMetadata {
     }
 }
 
-/// `PartitionMetadata`, versions 0.
+/// The `PartitionMetadata` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionMetadata {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub racks: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

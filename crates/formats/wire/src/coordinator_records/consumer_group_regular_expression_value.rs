@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupRegularExpressionValue` versions 0, flexible 0+.
+//! Kafka's `ConsumerGroupRegularExpressionValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ConsumerGroupRegularExpressionValue`, versions 0.
+/// The `ConsumerGroupRegularExpressionValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerGroupRegularExpressionValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub version: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub timestamp: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupTargetAssignmentMemberValue` versions 0, flexible 0+.
+//! Kafka's `ConsumerGroupTargetAssignmentMemberValue` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,12 +7,12 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ConsumerGroupTargetAssignmentMemberValue`, versions 0.
+/// The `ConsumerGroupTargetAssignmentMemberValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerGroupTargetAssignmentMemberValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_partitions: Vec<TopicPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -57,14 +57,14 @@ impl Decode for ConsumerGroupTargetAssignmentMemberValue {
     }
 }
 
-/// `TopicPartition`, versions 0.
+/// The `TopicPartition` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartition {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

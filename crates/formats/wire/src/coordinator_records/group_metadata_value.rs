@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `GroupMetadataValue` versions 0-4, flexible 4+.
+//! Kafka's `GroupMetadataValue` schema. Versions: 0-4. Flexible versions: 4+.
 
 use bytes::Bytes;
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `GroupMetadataValue`, versions 0-4.
+/// The `GroupMetadataValue` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupMetadataValue {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub protocol_type: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub generation: i32,
-    /// Versions 0-4, nullable 0-4.
+    /// This field is encoded in schema versions 0-4, may be null in versions 0-4.
     pub protocol: Option<Str>,
-    /// Versions 0-4, nullable 0-4.
+    /// This field is encoded in schema versions 0-4, may be null in versions 0-4.
     pub leader: Option<Str>,
-    /// Versions 2-4, default -1.
+    /// This field is encoded in schema versions 2-4, defaults to -1.
     pub current_state_timestamp: i64,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub members: Vec<MemberMetadata>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -82,26 +82,26 @@ impl Decode for GroupMetadataValue {
     }
 }
 
-/// `MemberMetadata`, versions 0-4.
+/// The `MemberMetadata` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberMetadata {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub member_id: Str,
-    /// Versions 3-4, nullable 3-4, default null.
+    /// This field is encoded in schema versions 3-4, may be null in versions 3-4, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub client_id: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub client_host: Str,
-    /// Versions 1-4, default -1.
+    /// This field is encoded in schema versions 1-4, defaults to -1.
     pub rebalance_timeout: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub session_timeout: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub subscription: Bytes,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub assignment: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `LegacyOffsetCommitValue` versions 0, flexible none.
+//! Kafka's `LegacyOffsetCommitValue` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `LegacyOffsetCommitValue`, versions 0.
+/// The `LegacyOffsetCommitValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LegacyOffsetCommitValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub metadata: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub commit_timestamp: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

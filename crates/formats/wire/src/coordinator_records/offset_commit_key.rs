@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetCommitKey` versions 0, flexible none.
+//! Kafka's `OffsetCommitKey` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `OffsetCommitKey`, versions 0.
+/// The `OffsetCommitKey` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitKey {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

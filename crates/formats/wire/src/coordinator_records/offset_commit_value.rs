@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetCommitValue` versions 0-4, flexible 4+.
+//! Kafka's `OffsetCommitValue` schema. Versions: 0-4. Flexible versions: 4+.
 
 use keld_types::Uuid;
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `OffsetCommitValue`, versions 0-4.
+/// The `OffsetCommitValue` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommitValue {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub offset: i64,
-    /// Versions 3-4, default -1.
+    /// This field is encoded in schema versions 3-4, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub metadata: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub commit_timestamp: i64,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub expire_timestamp: i64,
-    /// Versions 4, tag 0.
+    /// This field is encoded in schema versions 4, has the tag 0.
     pub topic_id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupCurrentMemberAssignmentValue` versions 0, flexible 0+.
+//! Kafka's `ShareGroupCurrentMemberAssignmentValue` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,18 +7,18 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ShareGroupCurrentMemberAssignmentValue`, versions 0.
+/// The `ShareGroupCurrentMemberAssignmentValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareGroupCurrentMemberAssignmentValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub member_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub previous_member_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub assigned_partitions: Vec<TopicPartitions>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -69,14 +69,14 @@ impl Decode for ShareGroupCurrentMemberAssignmentValue {
     }
 }
 
-/// `TopicPartitions`, versions 0.
+/// The `TopicPartitions` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

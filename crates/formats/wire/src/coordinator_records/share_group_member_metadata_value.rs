@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupMemberMetadataValue` versions 0, flexible 0+.
+//! Kafka's `ShareGroupMemberMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ShareGroupMemberMetadataValue`, versions 0.
+/// The `ShareGroupMemberMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShareGroupMemberMetadataValue {
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub rack_id: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subscribed_topic_names: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupStatePartitionMetadataValue` versions 0, flexible 0+.
+//! Kafka's `ShareGroupStatePartitionMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `ShareGroupStatePartitionMetadataValue`, versions 0.
+/// The `ShareGroupStatePartitionMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareGroupStatePartitionMetadataValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub initializing_topics: Vec<TopicPartitionsInfo>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub initialized_topics: Vec<TopicPartitionsInfo>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub deleting_topics: Vec<TopicInfo>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -84,16 +84,16 @@ impl Decode for ShareGroupStatePartitionMetadataValue {
     }
 }
 
-/// `TopicPartitionsInfo`, versions 0.
+/// The `TopicPartitionsInfo` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitionsInfo {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -118,14 +118,14 @@ impl Decode for TopicPartitionsInfo {
     }
 }
 
-/// `TopicInfo`, versions 0.
+/// The `TopicInfo` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicInfo {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupTargetAssignmentMetadataKey` versions 0, flexible none.
+//! Kafka's `ShareGroupTargetAssignmentMetadataKey` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ShareGroupTargetAssignmentMetadataKey`, versions 0.
+/// The `ShareGroupTargetAssignmentMetadataKey` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareGroupTargetAssignmentMetadataKey {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,18 +1,18 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupTargetAssignmentMetadataValue` versions 0, flexible 0+.
+//! Kafka's `ShareGroupTargetAssignmentMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ShareGroupTargetAssignmentMetadataValue`, versions 0.
+/// The `ShareGroupTargetAssignmentMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareGroupTargetAssignmentMetadataValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub assignment_epoch: i32,
-    /// Versions 0, tag 0.
+    /// This field is encoded in schema versions 0, has the tag 0.
     pub assignment_timestamp: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareSnapshotKey` versions 0, flexible none.
+//! Kafka's `ShareSnapshotKey` schema. Versions: 0. Flexible versions: none.
 
 use keld_types::Uuid;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `ShareSnapshotKey`, versions 0.
+/// The `ShareSnapshotKey` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareSnapshotKey {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,24 +1,24 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareUpdateValue` versions 0, flexible 0+.
+//! Kafka's `ShareUpdateValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ShareUpdateValue`, versions 0.
+/// The `ShareUpdateValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShareUpdateValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub snapshot_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub start_offset: i64,
-    /// Versions 0, tag 0, default -1.
+    /// This field is encoded in schema versions 0, has the tag 0, defaults to -1.
     pub delivery_complete_count: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state_batches: Vec<StateBatch>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -84,18 +84,18 @@ impl Decode for ShareUpdateValue {
     }
 }
 
-/// `StateBatch`, versions 0.
+/// The `StateBatch` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StateBatch {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub first_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub last_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub delivery_state: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub delivery_count: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,33 +1,33 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupCurrentMemberAssignmentValue` versions 0, flexible 0+.
+//! Kafka's `StreamsGroupCurrentMemberAssignmentValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupCurrentMemberAssignmentValue`, versions 0.
+/// The `StreamsGroupCurrentMemberAssignmentValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupCurrentMemberAssignmentValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub member_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub previous_member_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub active_tasks: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub standby_tasks: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub warmup_tasks: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub active_tasks_pending_revocation: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub standby_tasks_pending_revocation: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub warmup_tasks_pending_revocation: Vec<TaskIds>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -133,16 +133,16 @@ impl Decode for StreamsGroupCurrentMemberAssignmentValue {
     }
 }
 
-/// `TaskIds`, versions 0.
+/// The `TaskIds` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskIds {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subtopology_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<i32>,
-    /// Versions 0, nullable 0, tag 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0, has the tag 0.
     pub assignment_epochs: Option<Vec<i32>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

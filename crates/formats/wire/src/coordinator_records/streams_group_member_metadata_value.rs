@@ -1,33 +1,33 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupMemberMetadataValue` versions 0, flexible 0+.
+//! Kafka's `StreamsGroupMemberMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupMemberMetadataValue`, versions 0.
+/// The `StreamsGroupMemberMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StreamsGroupMemberMetadataValue {
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub instance_id: Option<Str>,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub rack_id: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_host: Str,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub rebalance_timeout_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topology_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub process_id: Str,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub user_endpoint: Option<Endpoint>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_tags: Vec<KeyValue>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -128,14 +128,14 @@ impl Decode for StreamsGroupMemberMetadataValue {
     }
 }
 
-/// `Endpoint`, versions 0.
+/// The `Endpoint` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Endpoint {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -158,14 +158,14 @@ impl Decode for Endpoint {
     }
 }
 
-/// `KeyValue`, versions 0.
+/// The `KeyValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct KeyValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub key: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub value: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,27 +1,27 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupMetadataValue` versions 0, flexible 0+.
+//! Kafka's `StreamsGroupMetadataValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupMetadataValue`, versions 0.
+/// The `StreamsGroupMetadataValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StreamsGroupMetadataValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub metadata_hash: i64,
-    /// Versions 0, tag 0, default -1.
+    /// This field is encoded in schema versions 0, has the tag 0, defaults to -1.
     pub validated_topology_epoch: i32,
-    /// Versions 0, nullable 0, tag 1.
+    /// This field is encoded in schema versions 0, may be null in versions 0, has the tag 1.
     pub last_assignment_configs: Option<Vec<LastAssignmentConfig>>,
-    /// Versions 0, tag 2, default -1.
+    /// This field is encoded in schema versions 0, has the tag 2, defaults to -1.
     pub stored_description_topology_epoch: i32,
-    /// Versions 0, tag 3, default -1.
+    /// This field is encoded in schema versions 0, has the tag 3, defaults to -1.
     pub failed_description_topology_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -118,14 +118,14 @@ impl Decode for StreamsGroupMetadataValue {
     }
 }
 
-/// `LastAssignmentConfig`, versions 0.
+/// The `LastAssignmentConfig` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LastAssignmentConfig {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub key: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub value: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

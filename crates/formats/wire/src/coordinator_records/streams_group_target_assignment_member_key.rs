@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupTargetAssignmentMemberKey` versions 0, flexible none.
+//! Kafka's `StreamsGroupTargetAssignmentMemberKey` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupTargetAssignmentMemberKey`, versions 0.
+/// The `StreamsGroupTargetAssignmentMemberKey` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupTargetAssignmentMemberKey {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub member_id: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

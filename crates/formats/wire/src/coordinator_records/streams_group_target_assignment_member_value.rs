@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupTargetAssignmentMemberValue` versions 0, flexible 0+.
+//! Kafka's `StreamsGroupTargetAssignmentMemberValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupTargetAssignmentMemberValue`, versions 0.
+/// The `StreamsGroupTargetAssignmentMemberValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupTargetAssignmentMemberValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub active_tasks: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub standby_tasks: Vec<TaskIds>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub warmup_tasks: Vec<TaskIds>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -82,14 +82,14 @@ impl Decode for StreamsGroupTargetAssignmentMemberValue {
     }
 }
 
-/// `TaskIds`, versions 0.
+/// The `TaskIds` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TaskIds {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subtopology_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

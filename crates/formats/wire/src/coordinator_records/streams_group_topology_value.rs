@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupTopologyValue` versions 0, flexible 0+.
+//! Kafka's `StreamsGroupTopologyValue` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupTopologyValue`, versions 0.
+/// The `StreamsGroupTopologyValue` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupTopologyValue {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subtopologies: Vec<Subtopology>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,24 +50,24 @@ impl Decode for StreamsGroupTopologyValue {
     }
 }
 
-/// `Subtopology`, versions 0.
+/// The `Subtopology` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Subtopology {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subtopology_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub source_topics: Vec<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub source_topic_regex: Vec<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state_changelog_topics: Vec<TopicInfo>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub repartition_sink_topics: Vec<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub repartition_source_topics: Vec<TopicInfo>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub copartition_groups: Vec<CopartitionGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -118,16 +118,16 @@ impl Decode for Subtopology {
     }
 }
 
-/// `CopartitionGroup`, versions 0.
+/// The `CopartitionGroup` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CopartitionGroup {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub source_topics: Vec<i16>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub source_topic_regex: Vec<i16>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub repartition_source_topics: Vec<i16>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -157,14 +157,14 @@ impl Decode for CopartitionGroup {
     }
 }
 
-/// `TopicConfig`, versions 0.
+/// The `TopicConfig` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicConfig {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub key: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub value: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -187,18 +187,18 @@ impl Decode for TopicConfig {
     }
 }
 
-/// `TopicInfo`, versions 0.
+/// The `TopicInfo` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicInfo {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub replication_factor: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_configs: Vec<TopicConfig>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

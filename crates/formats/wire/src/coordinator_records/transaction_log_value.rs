@@ -1,37 +1,37 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `TransactionLogValue` versions 0-1, flexible 1+.
+//! Kafka's `TransactionLogValue` schema. Versions: 0-1. Flexible versions: 1+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `TransactionLogValue`, versions 0-1.
+/// The `TransactionLogValue` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TransactionLogValue {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub producer_id: i64,
-    /// Versions 1, tag 0, default -1.
+    /// This field is encoded in schema versions 1, has the tag 0, defaults to -1.
     pub previous_producer_id: i64,
-    /// Versions 1, tag 1, default -1.
+    /// This field is encoded in schema versions 1, has the tag 1, defaults to -1.
     pub next_producer_id: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub producer_epoch: i16,
-    /// Versions 1, tag 3, default -1.
+    /// This field is encoded in schema versions 1, has the tag 3, defaults to -1.
     pub next_producer_epoch: i16,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub transaction_timeout_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub transaction_status: i8,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub transaction_partitions: Option<Vec<PartitionsSchema>>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub transaction_last_update_timestamp_ms: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub transaction_start_timestamp_ms: i64,
-    /// Versions 1, tag 2.
+    /// This field is encoded in schema versions 1, has the tag 2.
     pub client_transaction_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -179,14 +179,14 @@ impl Decode for TransactionLogValue {
     }
 }
 
-/// `PartitionsSchema`, versions 0-1.
+/// The `PartitionsSchema` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionsSchema {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_ids: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

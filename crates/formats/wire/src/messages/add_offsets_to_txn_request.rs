@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AddOffsetsToTxnRequest` versions 0-4, flexible 3+.
+//! Kafka's `AddOffsetsToTxnRequest` schema. Versions: 0-4. Flexible versions: 3+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AddOffsetsToTxnRequest`, versions 0-4.
+/// The `AddOffsetsToTxnRequest` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddOffsetsToTxnRequest {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub transactional_id: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub producer_id: i64,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub producer_epoch: i16,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub group_id: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

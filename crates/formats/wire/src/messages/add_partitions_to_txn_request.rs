@@ -1,25 +1,25 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AddPartitionsToTxnRequest` versions 0-5, flexible 3+.
+//! Kafka's `AddPartitionsToTxnRequest` schema. Versions: 0-5. Flexible versions: 3+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AddPartitionsToTxnRequest`, versions 0-5.
+/// The `AddPartitionsToTxnRequest` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnRequest {
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub transactions: Vec<AddPartitionsToTxnTransaction>,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub v3_and_below_transactional_id: Str,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub v3_and_below_producer_id: i64,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub v3_and_below_producer_epoch: i16,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub v3_and_below_topics: Vec<AddPartitionsToTxnTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -131,20 +131,20 @@ impl Decode for AddPartitionsToTxnRequest {
     }
 }
 
-/// `AddPartitionsToTxnTransaction`, versions 4-5.
+/// The `AddPartitionsToTxnTransaction` structure of Kafka's protocol, in schema versions 4-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnTransaction {
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub transactional_id: Str,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub producer_id: i64,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub producer_epoch: i16,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub verify_only: bool,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub topics: Vec<AddPartitionsToTxnTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -179,14 +179,14 @@ impl Decode for AddPartitionsToTxnTransaction {
     }
 }
 
-/// `AddPartitionsToTxnTopic`, versions 0-5.
+/// The `AddPartitionsToTxnTopic` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnTopic {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub name: Str,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

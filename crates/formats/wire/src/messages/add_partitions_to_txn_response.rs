@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AddPartitionsToTxnResponse` versions 0-5, flexible 3+.
+//! Kafka's `AddPartitionsToTxnResponse` schema. Versions: 0-5. Flexible versions: 3+.
 
 use keld_types::ErrorCode;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `AddPartitionsToTxnResponse`, versions 0-5.
+/// The `AddPartitionsToTxnResponse` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnResponse {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub throttle_time_ms: i32,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub error_code: ErrorCode,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub results_by_transaction: Vec<AddPartitionsToTxnResult>,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -111,14 +111,14 @@ impl Decode for AddPartitionsToTxnResponse {
     }
 }
 
-/// `AddPartitionsToTxnResult`, versions 4-5.
+/// The `AddPartitionsToTxnResult` structure of Kafka's protocol, in schema versions 4-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnResult {
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub transactional_id: Str,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub topic_results: Vec<AddPartitionsToTxnTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -141,14 +141,14 @@ impl Decode for AddPartitionsToTxnResult {
     }
 }
 
-/// `AddPartitionsToTxnTopicResult`, versions 0-5.
+/// The `AddPartitionsToTxnTopicResult` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnTopicResult {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub name: Str,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub results_by_partition: Vec<AddPartitionsToTxnPartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -187,14 +187,14 @@ impl Decode for AddPartitionsToTxnTopicResult {
     }
 }
 
-/// `AddPartitionsToTxnPartitionResult`, versions 0-5.
+/// The `AddPartitionsToTxnPartitionResult` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddPartitionsToTxnPartitionResult {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub partition_index: i32,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub partition_error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AddRaftVoterRequest` versions 0-1, flexible 0+.
+//! Kafka's `AddRaftVoterRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `AddRaftVoterRequest`, versions 0-1.
+/// The `AddRaftVoterRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AddRaftVoterRequest {
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub cluster_id: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub timeout_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub voter_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub voter_directory_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub listeners: Vec<Listener>,
-    /// Versions 1, default true.
+    /// This field is encoded in schema versions 1, defaults to true.
     pub ack_when_committed: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -86,16 +86,16 @@ impl Decode for AddRaftVoterRequest {
     }
 }
 
-/// `Listener`, versions 0-1.
+/// The `Listener` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Listener {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub host: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

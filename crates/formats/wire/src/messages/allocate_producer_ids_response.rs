@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AllocateProducerIdsResponse` versions 0, flexible 0+.
+//! Kafka's `AllocateProducerIdsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -7,18 +7,18 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `AllocateProducerIdsResponse`, versions 0.
+/// The `AllocateProducerIdsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AllocateProducerIdsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_id_start: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_id_len: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterClientQuotasRequest` versions 0-1, flexible 1+.
+//! Kafka's `AlterClientQuotasRequest` schema. Versions: 0-1. Flexible versions: 1+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AlterClientQuotasRequest`, versions 0-1.
+/// The `AlterClientQuotasRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterClientQuotasRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub entries: Vec<EntryData>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub validate_only: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,14 +53,14 @@ impl Decode for AlterClientQuotasRequest {
     }
 }
 
-/// `EntryData`, versions 0-1.
+/// The `EntryData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EntryData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub entity: Vec<EntityData>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub ops: Vec<OpData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -85,14 +85,14 @@ impl Decode for EntryData {
     }
 }
 
-/// `EntityData`, versions 0-1.
+/// The `EntityData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EntityData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub entity_type: Str,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub entity_name: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -127,16 +127,16 @@ impl Decode for EntityData {
     }
 }
 
-/// `OpData`, versions 0-1.
+/// The `OpData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OpData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub key: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub value: f64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub remove: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterConfigsRequest` versions 0-2, flexible 2+.
+//! Kafka's `AlterConfigsRequest` schema. Versions: 0-2. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AlterConfigsRequest`, versions 0-2.
+/// The `AlterConfigsRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub resources: Vec<AlterConfigsResource>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub validate_only: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -48,16 +48,16 @@ impl Decode for AlterConfigsRequest {
     }
 }
 
-/// `AlterConfigsResource`, versions 0-2.
+/// The `AlterConfigsResource` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsResource {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub resource_type: i8,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub resource_name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub configs: Vec<AlterableConfig>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -84,14 +84,14 @@ impl Decode for AlterConfigsResource {
     }
 }
 
-/// `AlterableConfig`, versions 0-2.
+/// The `AlterableConfig` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterableConfig {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub name: Str,
-    /// Versions 0-2, nullable 0-2.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2.
     pub value: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

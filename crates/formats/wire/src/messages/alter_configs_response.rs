@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterConfigsResponse` versions 0-2, flexible 2+.
+//! Kafka's `AlterConfigsResponse` schema. Versions: 0-2. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `AlterConfigsResponse`, versions 0-2.
+/// The `AlterConfigsResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub throttle_time_ms: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub responses: Vec<AlterConfigsResourceResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,18 +50,18 @@ impl Decode for AlterConfigsResponse {
     }
 }
 
-/// `AlterConfigsResourceResponse`, versions 0-2.
+/// The `AlterConfigsResourceResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterConfigsResourceResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2, nullable 0-2.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2.
     pub error_message: Option<Str>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub resource_type: i8,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub resource_name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterPartitionReassignmentsRequest` versions 0-1, flexible 0+.
+//! Kafka's `AlterPartitionReassignmentsRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AlterPartitionReassignmentsRequest`, versions 0-1.
+/// The `AlterPartitionReassignmentsRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterPartitionReassignmentsRequest {
-    /// Versions 0-1, default 60000.
+    /// This field is encoded in schema versions 0-1, defaults to 60000.
     pub timeout_ms: i32,
-    /// Versions 1, default true.
+    /// This field is encoded in schema versions 1, defaults to true.
     pub allow_replication_factor_change: bool,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<ReassignableTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -74,14 +74,14 @@ impl Decode for AlterPartitionReassignmentsRequest {
     }
 }
 
-/// `ReassignableTopic`, versions 0-1.
+/// The `ReassignableTopic` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReassignableTopic {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<ReassignablePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -104,14 +104,14 @@ impl Decode for ReassignableTopic {
     }
 }
 
-/// `ReassignablePartition`, versions 0-1.
+/// The `ReassignablePartition` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReassignablePartition {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_index: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub replicas: Option<Vec<i32>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

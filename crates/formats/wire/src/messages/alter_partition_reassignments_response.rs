@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterPartitionReassignmentsResponse` versions 0-1, flexible 0+.
+//! Kafka's `AlterPartitionReassignmentsResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,20 +8,20 @@ use crate::{
     VersionRange,
 };
 
-/// `AlterPartitionReassignmentsResponse`, versions 0-1.
+/// The `AlterPartitionReassignmentsResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterPartitionReassignmentsResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 1, default true.
+    /// This field is encoded in schema versions 1, defaults to true.
     pub allow_replication_factor_change: bool,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub error_message: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub responses: Vec<ReassignableTopicResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -98,14 +98,14 @@ impl Decode for AlterPartitionReassignmentsResponse {
     }
 }
 
-/// `ReassignableTopicResponse`, versions 0-1.
+/// The `ReassignableTopicResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReassignableTopicResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<ReassignablePartitionResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -128,16 +128,16 @@ impl Decode for ReassignableTopicResponse {
     }
 }
 
-/// `ReassignablePartitionResponse`, versions 0-1.
+/// The `ReassignablePartitionResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReassignablePartitionResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_index: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterPartitionRequest` versions 2-3, flexible 0+.
+//! Kafka's `AlterPartitionRequest` schema. Versions: 2-3. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,16 +7,16 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `AlterPartitionRequest`, versions 2-3.
+/// The `AlterPartitionRequest` structure of Kafka's protocol, in schema versions 2-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterPartitionRequest {
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub broker_id: i32,
-    /// Versions 2-3, default -1.
+    /// This field is encoded in schema versions 2-3, defaults to -1.
     pub broker_epoch: i64,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub topics: Vec<TopicData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -62,14 +62,14 @@ impl Decode for AlterPartitionRequest {
     }
 }
 
-/// `TopicData`, versions 2-3.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 2-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub topic_id: Uuid,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -92,22 +92,22 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 2-3.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 2-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub partition_index: i32,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub leader_epoch: i32,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub new_isr: Vec<i32>,
-    /// Versions 3.
+    /// This field is encoded in schema versions 3.
     pub new_isr_with_epochs: Vec<BrokerState>,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub leader_recovery_state: i8,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub partition_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -163,14 +163,14 @@ impl Decode for PartitionData {
     }
 }
 
-/// `BrokerState`, versions 3.
+/// The `BrokerState` structure of Kafka's protocol, in schema versions 3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerState {
-    /// Versions 3.
+    /// This field is encoded in schema versions 3.
     pub broker_id: i32,
-    /// Versions 3, default -1.
+    /// This field is encoded in schema versions 3, defaults to -1.
     pub broker_epoch: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

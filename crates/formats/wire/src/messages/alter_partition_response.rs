@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterPartitionResponse` versions 2-3, flexible 0+.
+//! Kafka's `AlterPartitionResponse` schema. Versions: 2-3. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -7,16 +7,16 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `AlterPartitionResponse`, versions 2-3.
+/// The `AlterPartitionResponse` structure of Kafka's protocol, in schema versions 2-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterPartitionResponse {
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub throttle_time_ms: i32,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub error_code: ErrorCode,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub topics: Vec<TopicData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -51,14 +51,14 @@ impl Decode for AlterPartitionResponse {
     }
 }
 
-/// `TopicData`, versions 2-3.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 2-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub topic_id: Uuid,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -81,24 +81,24 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 2-3.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 2-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub partition_index: i32,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub error_code: ErrorCode,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub leader_id: i32,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub leader_epoch: i32,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub isr: Vec<i32>,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub leader_recovery_state: i8,
-    /// Versions 2-3.
+    /// This field is encoded in schema versions 2-3.
     pub partition_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

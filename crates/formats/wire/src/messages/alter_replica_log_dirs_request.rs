@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterReplicaLogDirsRequest` versions 1-2, flexible 2+.
+//! Kafka's `AlterReplicaLogDirsRequest` schema. Versions: 1-2. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AlterReplicaLogDirsRequest`, versions 1-2.
+/// The `AlterReplicaLogDirsRequest` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterReplicaLogDirsRequest {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub dirs: Vec<AlterReplicaLogDir>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -49,14 +49,14 @@ impl Decode for AlterReplicaLogDirsRequest {
     }
 }
 
-/// `AlterReplicaLogDir`, versions 1-2.
+/// The `AlterReplicaLogDir` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterReplicaLogDir {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub path: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topics: Vec<AlterReplicaLogDirTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -81,14 +81,14 @@ impl Decode for AlterReplicaLogDir {
     }
 }
 
-/// `AlterReplicaLogDirTopic`, versions 1-2.
+/// The `AlterReplicaLogDirTopic` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterReplicaLogDirTopic {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub name: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

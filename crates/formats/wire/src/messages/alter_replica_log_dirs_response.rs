@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterReplicaLogDirsResponse` versions 1-2, flexible 2+.
+//! Kafka's `AlterReplicaLogDirsResponse` schema. Versions: 1-2. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `AlterReplicaLogDirsResponse`, versions 1-2.
+/// The `AlterReplicaLogDirsResponse` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterReplicaLogDirsResponse {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub throttle_time_ms: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub results: Vec<AlterReplicaLogDirTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -55,14 +55,14 @@ impl Decode for AlterReplicaLogDirsResponse {
     }
 }
 
-/// `AlterReplicaLogDirTopicResult`, versions 1-2.
+/// The `AlterReplicaLogDirTopicResult` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterReplicaLogDirTopicResult {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topic_name: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<AlterReplicaLogDirPartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -101,14 +101,14 @@ impl Decode for AlterReplicaLogDirTopicResult {
     }
 }
 
-/// `AlterReplicaLogDirPartitionResult`, versions 1-2.
+/// The `AlterReplicaLogDirPartitionResult` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterReplicaLogDirPartitionResult {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partition_index: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterShareGroupOffsetsRequest` versions 0, flexible 0+.
+//! Kafka's `AlterShareGroupOffsetsRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AlterShareGroupOffsetsRequest`, versions 0.
+/// The `AlterShareGroupOffsetsRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterShareGroupOffsetsRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<AlterShareGroupOffsetsRequestTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -51,14 +51,14 @@ impl Decode for AlterShareGroupOffsetsRequest {
     }
 }
 
-/// `AlterShareGroupOffsetsRequestTopic`, versions 0.
+/// The `AlterShareGroupOffsetsRequestTopic` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterShareGroupOffsetsRequestTopic {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<AlterShareGroupOffsetsRequestPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -95,14 +95,14 @@ impl Decode for AlterShareGroupOffsetsRequestTopic {
     }
 }
 
-/// `AlterShareGroupOffsetsRequestPartition`, versions 0.
+/// The `AlterShareGroupOffsetsRequestPartition` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterShareGroupOffsetsRequestPartition {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub start_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterShareGroupOffsetsResponse` versions 0, flexible 0+.
+//! Kafka's `AlterShareGroupOffsetsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `AlterShareGroupOffsetsResponse`, versions 0.
+/// The `AlterShareGroupOffsetsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterShareGroupOffsetsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub responses: Vec<AlterShareGroupOffsetsResponseTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -70,16 +70,16 @@ impl Decode for AlterShareGroupOffsetsResponse {
     }
 }
 
-/// `AlterShareGroupOffsetsResponseTopic`, versions 0.
+/// The `AlterShareGroupOffsetsResponseTopic` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterShareGroupOffsetsResponseTopic {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<AlterShareGroupOffsetsResponsePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -118,16 +118,16 @@ impl Decode for AlterShareGroupOffsetsResponseTopic {
     }
 }
 
-/// `AlterShareGroupOffsetsResponsePartition`, versions 0.
+/// The `AlterShareGroupOffsetsResponsePartition` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterShareGroupOffsetsResponsePartition {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

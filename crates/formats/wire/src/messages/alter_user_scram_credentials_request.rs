@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterUserScramCredentialsRequest` versions 0, flexible 0+.
+//! Kafka's `AlterUserScramCredentialsRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `AlterUserScramCredentialsRequest`, versions 0.
+/// The `AlterUserScramCredentialsRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterUserScramCredentialsRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub deletions: Vec<ScramCredentialDeletion>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub upsertions: Vec<ScramCredentialUpsertion>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -66,14 +66,14 @@ impl Decode for AlterUserScramCredentialsRequest {
     }
 }
 
-/// `ScramCredentialDeletion`, versions 0.
+/// The `ScramCredentialDeletion` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ScramCredentialDeletion {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub mechanism: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -96,20 +96,20 @@ impl Decode for ScramCredentialDeletion {
     }
 }
 
-/// `ScramCredentialUpsertion`, versions 0.
+/// The `ScramCredentialUpsertion` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ScramCredentialUpsertion {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub mechanism: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub iterations: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub salt: Bytes,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub salted_password: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

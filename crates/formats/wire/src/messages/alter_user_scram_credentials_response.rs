@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AlterUserScramCredentialsResponse` versions 0, flexible 0+.
+//! Kafka's `AlterUserScramCredentialsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `AlterUserScramCredentialsResponse`, versions 0.
+/// The `AlterUserScramCredentialsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterUserScramCredentialsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub results: Vec<AlterUserScramCredentialsResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,16 +53,16 @@ impl Decode for AlterUserScramCredentialsResponse {
     }
 }
 
-/// `AlterUserScramCredentialsResult`, versions 0.
+/// The `AlterUserScramCredentialsResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterUserScramCredentialsResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub user: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ApiVersionsRequest` versions 0-5, flexible 3+.
+//! Kafka's `ApiVersionsRequest` schema. Versions: 0-5. Flexible versions: 3+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ApiVersionsRequest`, versions 0-5.
+/// The `ApiVersionsRequest` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsRequest {
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub client_software_name: Str,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub client_software_version: Str,
-    /// Versions 5, nullable 5, default null.
+    /// This field is encoded in schema versions 5, may be null in versions 5, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 5, default -1.
+    /// This field is encoded in schema versions 5, defaults to -1.
     pub node_id: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

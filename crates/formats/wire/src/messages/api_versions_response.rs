@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ApiVersionsResponse` versions 0-5, flexible 3+.
+//! Kafka's `ApiVersionsResponse` schema. Versions: 0-5. Flexible versions: 3+.
 
 use keld_types::ErrorCode;
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `ApiVersionsResponse`, versions 0-5.
+/// The `ApiVersionsResponse` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsResponse {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub error_code: ErrorCode,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub api_keys: Vec<ApiVersion>,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub throttle_time_ms: i32,
-    /// Versions 3-5, tag 0.
+    /// This field is encoded in schema versions 3-5, has the tag 0.
     pub supported_features: Vec<SupportedFeatureKey>,
-    /// Versions 3-5, tag 1, default -1.
+    /// This field is encoded in schema versions 3-5, has the tag 1, defaults to -1.
     pub finalized_features_epoch: i64,
-    /// Versions 3-5, tag 2.
+    /// This field is encoded in schema versions 3-5, has the tag 2.
     pub finalized_features: Vec<FinalizedFeatureKey>,
-    /// Versions 3-5, tag 3.
+    /// This field is encoded in schema versions 3-5, has the tag 3.
     pub zk_migration_ready: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -140,16 +140,16 @@ impl Decode for ApiVersionsResponse {
     }
 }
 
-/// `ApiVersion`, versions 0-5.
+/// The `ApiVersion` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ApiVersion {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub api_key: i16,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub min_version: i16,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub max_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -176,16 +176,16 @@ impl Decode for ApiVersion {
     }
 }
 
-/// `SupportedFeatureKey`, versions 3-5.
+/// The `SupportedFeatureKey` structure of Kafka's protocol, in schema versions 3-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SupportedFeatureKey {
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub name: Str,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub min_version: i16,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub max_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -210,16 +210,16 @@ impl Decode for SupportedFeatureKey {
     }
 }
 
-/// `FinalizedFeatureKey`, versions 3-5.
+/// The `FinalizedFeatureKey` structure of Kafka's protocol, in schema versions 3-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FinalizedFeatureKey {
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub name: Str,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub max_version_level: i16,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub min_version_level: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AssignReplicasToDirsRequest` versions 0, flexible 0+.
+//! Kafka's `AssignReplicasToDirsRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,16 +7,16 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `AssignReplicasToDirsRequest`, versions 0.
+/// The `AssignReplicasToDirsRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AssignReplicasToDirsRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub broker_epoch: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub directories: Vec<DirectoryData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -62,14 +62,14 @@ impl Decode for AssignReplicasToDirsRequest {
     }
 }
 
-/// `DirectoryData`, versions 0.
+/// The `DirectoryData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DirectoryData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<TopicData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -92,14 +92,14 @@ impl Decode for DirectoryData {
     }
 }
 
-/// `TopicData`, versions 0.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -122,12 +122,12 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

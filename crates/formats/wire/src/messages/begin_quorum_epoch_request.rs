@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `BeginQuorumEpochRequest` versions 0-1, flexible 1+.
+//! Kafka's `BeginQuorumEpochRequest` schema. Versions: 0-1. Flexible versions: 1+.
 
 use keld_types::Uuid;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `BeginQuorumEpochRequest`, versions 0-1.
+/// The `BeginQuorumEpochRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BeginQuorumEpochRequest {
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub voter_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<TopicData>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub leader_endpoints: Vec<LeaderEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -92,14 +92,14 @@ impl Decode for BeginQuorumEpochRequest {
     }
 }
 
-/// `TopicData`, versions 0-1.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -124,18 +124,18 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-1.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_index: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub voter_directory_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -166,16 +166,16 @@ impl Decode for PartitionData {
     }
 }
 
-/// `LeaderEndpoint`, versions 1.
+/// The `LeaderEndpoint` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaderEndpoint {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub name: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub host: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

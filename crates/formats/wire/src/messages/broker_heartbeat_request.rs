@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `BrokerHeartbeatRequest` versions 0-2, flexible 0+.
+//! Kafka's `BrokerHeartbeatRequest` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,24 +7,24 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `BrokerHeartbeatRequest`, versions 0-2.
+/// The `BrokerHeartbeatRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerHeartbeatRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub broker_id: i32,
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub broker_epoch: i64,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub current_metadata_offset: i64,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub want_fence: bool,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub want_shut_down: bool,
-    /// Versions 1-2, tag 0.
+    /// This field is encoded in schema versions 1-2, has the tag 0.
     pub offline_log_dirs: Vec<Uuid>,
-    /// Versions 2, nullable 2, tag 1, default null.
+    /// This field is encoded in schema versions 2, may be null in versions 2, has the tag 1, defaults to null.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

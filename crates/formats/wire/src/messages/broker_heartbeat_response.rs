@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `BrokerHeartbeatResponse` versions 0-2, flexible 0+.
+//! Kafka's `BrokerHeartbeatResponse` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -7,20 +7,20 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `BrokerHeartbeatResponse`, versions 0-2.
+/// The `BrokerHeartbeatResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerHeartbeatResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub throttle_time_ms: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub is_caught_up: bool,
-    /// Versions 0-2, default true.
+    /// This field is encoded in schema versions 0-2, defaults to true.
     pub is_fenced: bool,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub should_shut_down: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `BrokerRegistrationRequest` versions 0-4, flexible 0+.
+//! Kafka's `BrokerRegistrationRequest` schema. Versions: 0-4. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,28 +8,28 @@ use crate::{
     VersionRange,
 };
 
-/// `BrokerRegistrationRequest`, versions 0-4.
+/// The `BrokerRegistrationRequest` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerRegistrationRequest {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub broker_id: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub cluster_id: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub incarnation_id: Uuid,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub listeners: Vec<Listener>,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub features: Vec<Feature>,
-    /// Versions 0-4, nullable 0-4.
+    /// This field is encoded in schema versions 0-4, may be null in versions 0-4.
     pub rack: Option<Str>,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub is_migrating_zk_broker: bool,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub log_dirs: Vec<Uuid>,
-    /// Versions 3-4, default -1.
+    /// This field is encoded in schema versions 3-4, defaults to -1.
     pub previous_broker_epoch: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -109,18 +109,18 @@ impl Decode for BrokerRegistrationRequest {
     }
 }
 
-/// `Listener`, versions 0-4.
+/// The `Listener` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Listener {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub name: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub host: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub port: u16,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub security_protocol: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -147,16 +147,16 @@ impl Decode for Listener {
     }
 }
 
-/// `Feature`, versions 0-4.
+/// The `Feature` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Feature {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub name: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub min_supported_version: i16,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub max_supported_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

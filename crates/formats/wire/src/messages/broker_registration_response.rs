@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `BrokerRegistrationResponse` versions 0-4, flexible 0+.
+//! Kafka's `BrokerRegistrationResponse` schema. Versions: 0-4. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -7,16 +7,16 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `BrokerRegistrationResponse`, versions 0-4.
+/// The `BrokerRegistrationResponse` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerRegistrationResponse {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub throttle_time_ms: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub error_code: ErrorCode,
-    /// Versions 0-4, default -1.
+    /// This field is encoded in schema versions 0-4, defaults to -1.
     pub broker_epoch: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

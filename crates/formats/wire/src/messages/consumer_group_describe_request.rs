@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupDescribeRequest` versions 0-1, flexible 0+.
+//! Kafka's `ConsumerGroupDescribeRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ConsumerGroupDescribeRequest`, versions 0-1.
+/// The `ConsumerGroupDescribeRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerGroupDescribeRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_ids: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub include_authorized_operations: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

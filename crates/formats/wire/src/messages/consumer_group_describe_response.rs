@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupDescribeResponse` versions 0-1, flexible 0+.
+//! Kafka's `ConsumerGroupDescribeResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerGroupDescribeResponse`, versions 0-1.
+/// The `ConsumerGroupDescribeResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerGroupDescribeResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub groups: Vec<DescribedGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,28 +53,28 @@ impl Decode for ConsumerGroupDescribeResponse {
     }
 }
 
-/// `DescribedGroup`, versions 0-1.
+/// The `DescribedGroup` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedGroup {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_state: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub assignment_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub assignor_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub members: Vec<Member>,
-    /// Versions 0-1, default -2147483648.
+    /// This field is encoded in schema versions 0-1, defaults to -2147483648.
     pub authorized_operations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -128,32 +128,32 @@ impl Decode for DescribedGroup {
     }
 }
 
-/// `Member`, versions 0-1.
+/// The `Member` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_id: Str,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub instance_id: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub rack_id: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub client_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub client_host: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subscribed_topic_names: Vec<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub subscribed_topic_regex: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub assignment: Assignment,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub target_assignment: Assignment,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub member_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -224,16 +224,16 @@ impl Decode for Member {
     }
 }
 
-/// `TopicPartitions`, versions 0-1.
+/// The `TopicPartitions` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -258,12 +258,12 @@ impl Decode for TopicPartitions {
     }
 }
 
-/// `Assignment`, versions 0-1.
+/// The `Assignment` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Assignment {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_partitions: Vec<TopicPartitions>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupHeartbeatRequest` versions 0-1, flexible 0+.
+//! Kafka's `ConsumerGroupHeartbeatRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,30 +8,30 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerGroupHeartbeatRequest`, versions 0-1.
+/// The `ConsumerGroupHeartbeatRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConsumerGroupHeartbeatRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_epoch: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub instance_id: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub rack_id: Option<Str>,
-    /// Versions 0-1, default -1.
+    /// This field is encoded in schema versions 0-1, defaults to -1.
     pub rebalance_timeout_ms: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub subscribed_topic_names: Option<Vec<Str>>,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub subscribed_topic_regex: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub server_assignor: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub topic_partitions: Option<Vec<TopicPartitions>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -167,14 +167,14 @@ impl Decode for ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// `TopicPartitions`, versions 0-1.
+/// The `TopicPartitions` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConsumerGroupHeartbeatResponse` versions 0-1, flexible 0+.
+//! Kafka's `ConsumerGroupHeartbeatResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `ConsumerGroupHeartbeatResponse`, versions 0-1.
+/// The `ConsumerGroupHeartbeatResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ConsumerGroupHeartbeatResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub member_id: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub heartbeat_interval_ms: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub assignment: Option<Assignment>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -100,12 +100,12 @@ impl Decode for ConsumerGroupHeartbeatResponse {
     }
 }
 
-/// `Assignment`, versions 0-1.
+/// The `Assignment` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Assignment {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_partitions: Vec<TopicPartitions>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -126,14 +126,14 @@ impl Decode for Assignment {
     }
 }
 
-/// `TopicPartitions`, versions 0-1.
+/// The `TopicPartitions` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ControllerRegistrationRequest` versions 0, flexible 0+.
+//! Kafka's `ControllerRegistrationRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,20 +8,20 @@ use crate::{
     VersionRange,
 };
 
-/// `ControllerRegistrationRequest`, versions 0.
+/// The `ControllerRegistrationRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ControllerRegistrationRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub controller_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub incarnation_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub zk_migration_ready: bool,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub listeners: Vec<Listener>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub features: Vec<Feature>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -65,18 +65,18 @@ impl Decode for ControllerRegistrationRequest {
     }
 }
 
-/// `Listener`, versions 0.
+/// The `Listener` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Listener {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub port: u16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub security_protocol: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -103,16 +103,16 @@ impl Decode for Listener {
     }
 }
 
-/// `Feature`, versions 0.
+/// The `Feature` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Feature {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub min_supported_version: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_supported_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

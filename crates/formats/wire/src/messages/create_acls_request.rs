@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreateAclsRequest` versions 1-3, flexible 2+.
+//! Kafka's `CreateAclsRequest` schema. Versions: 1-3. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `CreateAclsRequest`, versions 1-3.
+/// The `CreateAclsRequest` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreateAclsRequest {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub creations: Vec<AclCreation>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -44,24 +44,24 @@ impl Decode for CreateAclsRequest {
     }
 }
 
-/// `AclCreation`, versions 1-3.
+/// The `AclCreation` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AclCreation {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_type: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_name: Str,
-    /// Versions 1-3, default 3.
+    /// This field is encoded in schema versions 1-3, defaults to 3.
     pub resource_pattern_type: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub host: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub operation: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub permission_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreateAclsResponse` versions 1-3, flexible 2+.
+//! Kafka's `CreateAclsResponse` schema. Versions: 1-3. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `CreateAclsResponse`, versions 1-3.
+/// The `CreateAclsResponse` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreateAclsResponse {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub throttle_time_ms: i32,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub results: Vec<AclCreationResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,14 +50,14 @@ impl Decode for CreateAclsResponse {
     }
 }
 
-/// `AclCreationResult`, versions 1-3.
+/// The `AclCreationResult` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AclCreationResult {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

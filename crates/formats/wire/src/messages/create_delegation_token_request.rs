@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreateDelegationTokenRequest` versions 1-3, flexible 2+.
+//! Kafka's `CreateDelegationTokenRequest` schema. Versions: 1-3. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `CreateDelegationTokenRequest`, versions 1-3.
+/// The `CreateDelegationTokenRequest` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateDelegationTokenRequest {
-    /// Versions 3, nullable 3.
+    /// This field is encoded in schema versions 3, may be null in versions 3.
     pub owner_principal_type: Option<Str>,
-    /// Versions 3, nullable 3.
+    /// This field is encoded in schema versions 3, may be null in versions 3.
     pub owner_principal_name: Option<Str>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub renewers: Vec<CreatableRenewers>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub max_lifetime_ms: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -115,14 +115,14 @@ impl Decode for CreateDelegationTokenRequest {
     }
 }
 
-/// `CreatableRenewers`, versions 1-3.
+/// The `CreatableRenewers` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatableRenewers {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_type: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreateDelegationTokenResponse` versions 1-3, flexible 2+.
+//! Kafka's `CreateDelegationTokenResponse` schema. Versions: 1-3. Flexible versions: 2+.
 
 use bytes::Bytes;
 use keld_types::ErrorCode;
@@ -9,32 +9,32 @@ use crate::{
     VersionRange,
 };
 
-/// `CreateDelegationTokenResponse`, versions 1-3.
+/// The `CreateDelegationTokenResponse` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreateDelegationTokenResponse {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_type: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_name: Str,
-    /// Versions 3.
+    /// This field is encoded in schema versions 3.
     pub token_requester_principal_type: Str,
-    /// Versions 3.
+    /// This field is encoded in schema versions 3.
     pub token_requester_principal_name: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub issue_timestamp_ms: i64,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub expiry_timestamp_ms: i64,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub max_timestamp_ms: i64,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub token_id: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub hmac: Bytes,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub throttle_time_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreatePartitionsRequest` versions 0-3, flexible 2+.
+//! Kafka's `CreatePartitionsRequest` schema. Versions: 0-3. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `CreatePartitionsRequest`, versions 0-3.
+/// The `CreatePartitionsRequest` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsRequest {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub topics: Vec<CreatePartitionsTopic>,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub timeout_ms: i32,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub validate_only: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -52,16 +52,16 @@ impl Decode for CreatePartitionsRequest {
     }
 }
 
-/// `CreatePartitionsTopic`, versions 0-3.
+/// The `CreatePartitionsTopic` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatePartitionsTopic {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub name: Str,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub count: i32,
-    /// Versions 0-3, nullable 0-3.
+    /// This field is encoded in schema versions 0-3, may be null in versions 0-3.
     pub assignments: Option<Vec<CreatePartitionsAssignment>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -110,12 +110,12 @@ impl Decode for CreatePartitionsTopic {
     }
 }
 
-/// `CreatePartitionsAssignment`, versions 0-3.
+/// The `CreatePartitionsAssignment` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsAssignment {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub broker_ids: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

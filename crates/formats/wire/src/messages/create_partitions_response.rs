@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreatePartitionsResponse` versions 0-3, flexible 2+.
+//! Kafka's `CreatePartitionsResponse` schema. Versions: 0-3. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `CreatePartitionsResponse`, versions 0-3.
+/// The `CreatePartitionsResponse` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsResponse {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub throttle_time_ms: i32,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub results: Vec<CreatePartitionsTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -55,16 +55,16 @@ impl Decode for CreatePartitionsResponse {
     }
 }
 
-/// `CreatePartitionsTopicResult`, versions 0-3.
+/// The `CreatePartitionsTopicResult` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatePartitionsTopicResult {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub name: Str,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub error_code: ErrorCode,
-    /// Versions 0-3, nullable 0-3, default null.
+    /// This field is encoded in schema versions 0-3, may be null in versions 0-3, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

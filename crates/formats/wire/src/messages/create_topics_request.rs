@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreateTopicsRequest` versions 2-7, flexible 5+.
+//! Kafka's `CreateTopicsRequest` schema. Versions: 2-7. Flexible versions: 5+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `CreateTopicsRequest`, versions 2-7.
+/// The `CreateTopicsRequest` structure of Kafka's protocol, in schema versions 2-7.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateTopicsRequest {
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub topics: Vec<CreatableTopic>,
-    /// Versions 2-7, default 60000.
+    /// This field is encoded in schema versions 2-7, defaults to 60000.
     pub timeout_ms: i32,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub validate_only: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -63,20 +63,20 @@ impl Decode for CreateTopicsRequest {
     }
 }
 
-/// `CreatableTopic`, versions 2-7.
+/// The `CreatableTopic` structure of Kafka's protocol, in schema versions 2-7.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatableTopic {
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub name: Str,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub num_partitions: i32,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub replication_factor: i16,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub assignments: Vec<CreatableReplicaAssignment>,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub configs: Vec<CreatableTopicConfig>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -107,14 +107,14 @@ impl Decode for CreatableTopic {
     }
 }
 
-/// `CreatableReplicaAssignment`, versions 2-7.
+/// The `CreatableReplicaAssignment` structure of Kafka's protocol, in schema versions 2-7.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreatableReplicaAssignment {
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub partition_index: i32,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub broker_ids: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -144,14 +144,14 @@ impl Decode for CreatableReplicaAssignment {
     }
 }
 
-/// `CreatableTopicConfig`, versions 2-7.
+/// The `CreatableTopicConfig` structure of Kafka's protocol, in schema versions 2-7.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatableTopicConfig {
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub name: Str,
-    /// Versions 2-7, nullable 2-7.
+    /// This field is encoded in schema versions 2-7, may be null in versions 2-7.
     pub value: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

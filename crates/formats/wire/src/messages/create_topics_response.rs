@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `CreateTopicsResponse` versions 2-7, flexible 5+.
+//! Kafka's `CreateTopicsResponse` schema. Versions: 2-7. Flexible versions: 5+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `CreateTopicsResponse`, versions 2-7.
+/// The `CreateTopicsResponse` structure of Kafka's protocol, in schema versions 2-7.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CreateTopicsResponse {
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub throttle_time_ms: i32,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub topics: Vec<CreatableTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,26 +50,26 @@ impl Decode for CreateTopicsResponse {
     }
 }
 
-/// `CreatableTopicResult`, versions 2-7.
+/// The `CreatableTopicResult` structure of Kafka's protocol, in schema versions 2-7.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatableTopicResult {
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub name: Str,
-    /// Versions 7.
+    /// This field is encoded in schema versions 7.
     pub topic_id: Uuid,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub error_code: ErrorCode,
-    /// Versions 2-7, nullable 2-7.
+    /// This field is encoded in schema versions 2-7, may be null in versions 2-7.
     pub error_message: Option<Str>,
-    /// Versions 5-7, tag 0.
+    /// This field is encoded in schema versions 5-7, has the tag 0.
     pub topic_config_error_code: ErrorCode,
-    /// Versions 5-7, default -1.
+    /// This field is encoded in schema versions 5-7, defaults to -1.
     pub num_partitions: i32,
-    /// Versions 5-7, default -1.
+    /// This field is encoded in schema versions 5-7, defaults to -1.
     pub replication_factor: i16,
-    /// Versions 5-7, nullable 5-7.
+    /// This field is encoded in schema versions 5-7, may be null in versions 5-7.
     pub configs: Option<Vec<CreatableTopicConfigs>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -171,20 +171,20 @@ impl Decode for CreatableTopicResult {
     }
 }
 
-/// `CreatableTopicConfigs`, versions 5-7.
+/// The `CreatableTopicConfigs` structure of Kafka's protocol, in schema versions 5-7.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatableTopicConfigs {
-    /// Versions 5-7.
+    /// This field is encoded in schema versions 5-7.
     pub name: Str,
-    /// Versions 5-7, nullable 5-7.
+    /// This field is encoded in schema versions 5-7, may be null in versions 5-7.
     pub value: Option<Str>,
-    /// Versions 5-7.
+    /// This field is encoded in schema versions 5-7.
     pub read_only: bool,
-    /// Versions 5-7, default -1.
+    /// This field is encoded in schema versions 5-7, defaults to -1.
     pub config_source: i8,
-    /// Versions 5-7.
+    /// This field is encoded in schema versions 5-7.
     pub is_sensitive: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

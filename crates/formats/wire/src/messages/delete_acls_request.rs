@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteAclsRequest` versions 1-3, flexible 2+.
+//! Kafka's `DeleteAclsRequest` schema. Versions: 1-3. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DeleteAclsRequest`, versions 1-3.
+/// The `DeleteAclsRequest` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteAclsRequest {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub filters: Vec<DeleteAclsFilter>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -44,24 +44,24 @@ impl Decode for DeleteAclsRequest {
     }
 }
 
-/// `DeleteAclsFilter`, versions 1-3.
+/// The `DeleteAclsFilter` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeleteAclsFilter {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_type_filter: i8,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub resource_name_filter: Option<Str>,
-    /// Versions 1-3, default 3.
+    /// This field is encoded in schema versions 1-3, defaults to 3.
     pub pattern_type_filter: i8,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub principal_filter: Option<Str>,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub host_filter: Option<Str>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub operation: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub permission_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteAclsResponse` versions 1-3, flexible 2+.
+//! Kafka's `DeleteAclsResponse` schema. Versions: 1-3. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteAclsResponse`, versions 1-3.
+/// The `DeleteAclsResponse` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteAclsResponse {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub throttle_time_ms: i32,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub filter_results: Vec<DeleteAclsFilterResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,16 +50,16 @@ impl Decode for DeleteAclsResponse {
     }
 }
 
-/// `DeleteAclsFilterResult`, versions 1-3.
+/// The `DeleteAclsFilterResult` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeleteAclsFilterResult {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub error_message: Option<Str>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub matching_acls: Vec<DeleteAclsMatchingAcl>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -110,28 +110,28 @@ impl Decode for DeleteAclsFilterResult {
     }
 }
 
-/// `DeleteAclsMatchingAcl`, versions 1-3.
+/// The `DeleteAclsMatchingAcl` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeleteAclsMatchingAcl {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub error_message: Option<Str>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_type: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_name: Str,
-    /// Versions 1-3, default 3.
+    /// This field is encoded in schema versions 1-3, defaults to 3.
     pub pattern_type: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub host: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub operation: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub permission_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteGroupsRequest` versions 0-3, flexible 2+.
+//! Kafka's `DeleteGroupsRequest` schema. Versions: 0-3. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DeleteGroupsRequest`, versions 0-3.
+/// The `DeleteGroupsRequest` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteGroupsRequest {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub groups_names: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

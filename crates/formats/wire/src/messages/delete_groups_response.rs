@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteGroupsResponse` versions 0-3, flexible 2+.
+//! Kafka's `DeleteGroupsResponse` schema. Versions: 0-3. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteGroupsResponse`, versions 0-3.
+/// The `DeleteGroupsResponse` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteGroupsResponse {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub throttle_time_ms: i32,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub results: Vec<DeletableGroupResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,16 +50,16 @@ impl Decode for DeleteGroupsResponse {
     }
 }
 
-/// `DeletableGroupResult`, versions 0-3.
+/// The `DeletableGroupResult` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeletableGroupResult {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub group_id: Str,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub error_code: ErrorCode,
-    /// Versions 3, nullable 3, default null.
+    /// This field is encoded in schema versions 3, may be null in versions 3, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

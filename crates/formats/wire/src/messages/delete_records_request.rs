@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteRecordsRequest` versions 0-2, flexible 2+.
+//! Kafka's `DeleteRecordsRequest` schema. Versions: 0-2. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DeleteRecordsRequest`, versions 0-2.
+/// The `DeleteRecordsRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topics: Vec<DeleteRecordsTopic>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub timeout_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -48,14 +48,14 @@ impl Decode for DeleteRecordsRequest {
     }
 }
 
-/// `DeleteRecordsTopic`, versions 0-2.
+/// The `DeleteRecordsTopic` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsTopic {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<DeleteRecordsPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -80,14 +80,14 @@ impl Decode for DeleteRecordsTopic {
     }
 }
 
-/// `DeleteRecordsPartition`, versions 0-2.
+/// The `DeleteRecordsPartition` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsPartition {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_index: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

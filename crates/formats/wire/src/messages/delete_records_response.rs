@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteRecordsResponse` versions 0-2, flexible 2+.
+//! Kafka's `DeleteRecordsResponse` schema. Versions: 0-2. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteRecordsResponse`, versions 0-2.
+/// The `DeleteRecordsResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub throttle_time_ms: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topics: Vec<DeleteRecordsTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,14 +50,14 @@ impl Decode for DeleteRecordsResponse {
     }
 }
 
-/// `DeleteRecordsTopicResult`, versions 0-2.
+/// The `DeleteRecordsTopicResult` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsTopicResult {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<DeleteRecordsPartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -87,16 +87,16 @@ impl Decode for DeleteRecordsTopicResult {
     }
 }
 
-/// `DeleteRecordsPartitionResult`, versions 0-2.
+/// The `DeleteRecordsPartitionResult` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteRecordsPartitionResult {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_index: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub low_watermark: i64,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

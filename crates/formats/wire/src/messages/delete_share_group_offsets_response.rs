@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteShareGroupOffsetsResponse` versions 0, flexible 0+.
+//! Kafka's `DeleteShareGroupOffsetsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteShareGroupOffsetsResponse`, versions 0.
+/// The `DeleteShareGroupOffsetsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteShareGroupOffsetsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub responses: Vec<DeleteShareGroupOffsetsResponseTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -70,18 +70,18 @@ impl Decode for DeleteShareGroupOffsetsResponse {
     }
 }
 
-/// `DeleteShareGroupOffsetsResponseTopic`, versions 0.
+/// The `DeleteShareGroupOffsetsResponseTopic` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteShareGroupOffsetsResponseTopic {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

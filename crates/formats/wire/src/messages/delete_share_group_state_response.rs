@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteShareGroupStateResponse` versions 0, flexible 0+.
+//! Kafka's `DeleteShareGroupStateResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteShareGroupStateResponse`, versions 0.
+/// The `DeleteShareGroupStateResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteShareGroupStateResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub results: Vec<DeleteStateResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -49,14 +49,14 @@ impl Decode for DeleteShareGroupStateResponse {
     }
 }
 
-/// `DeleteStateResult`, versions 0.
+/// The `DeleteStateResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteStateResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -79,16 +79,16 @@ impl Decode for DeleteStateResult {
     }
 }
 
-/// `PartitionResult`, versions 0.
+/// The `PartitionResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteTopicsRequest` versions 1-6, flexible 4+.
+//! Kafka's `DeleteTopicsRequest` schema. Versions: 1-6. Flexible versions: 4+.
 
 use keld_types::Uuid;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteTopicsRequest`, versions 1-6.
+/// The `DeleteTopicsRequest` structure of Kafka's protocol, in schema versions 1-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteTopicsRequest {
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub topics: Vec<DeleteTopicState>,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub topic_names: Vec<Str>,
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub timeout_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -68,14 +68,14 @@ impl Decode for DeleteTopicsRequest {
     }
 }
 
-/// `DeleteTopicState`, versions 6.
+/// The `DeleteTopicState` structure of Kafka's protocol, in schema versions 6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteTopicState {
-    /// Versions 6, nullable 6, default null.
+    /// This field is encoded in schema versions 6, may be null in versions 6, defaults to null.
     pub name: Option<Str>,
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub topic_id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DeleteTopicsResponse` versions 1-6, flexible 4+.
+//! Kafka's `DeleteTopicsResponse` schema. Versions: 1-6. Flexible versions: 4+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DeleteTopicsResponse`, versions 1-6.
+/// The `DeleteTopicsResponse` structure of Kafka's protocol, in schema versions 1-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DeleteTopicsResponse {
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub throttle_time_ms: i32,
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub responses: Vec<DeletableTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,18 +50,18 @@ impl Decode for DeleteTopicsResponse {
     }
 }
 
-/// `DeletableTopicResult`, versions 1-6.
+/// The `DeletableTopicResult` structure of Kafka's protocol, in schema versions 1-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeletableTopicResult {
-    /// Versions 1-6, nullable 6.
+    /// This field is encoded in schema versions 1-6, may be null in versions 6.
     pub name: Option<Str>,
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub topic_id: Uuid,
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub error_code: ErrorCode,
-    /// Versions 5-6, nullable 5-6, default null.
+    /// This field is encoded in schema versions 5-6, may be null in versions 5-6, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeAclsResponse` versions 1-3, flexible 2+.
+//! Kafka's `DescribeAclsResponse` schema. Versions: 1-3. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeAclsResponse`, versions 1-3.
+/// The `DescribeAclsResponse` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsResponse {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub throttle_time_ms: i32,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub error_message: Option<Str>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resources: Vec<DescribeAclsResource>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -79,18 +79,18 @@ impl Decode for DescribeAclsResponse {
     }
 }
 
-/// `DescribeAclsResource`, versions 1-3.
+/// The `DescribeAclsResource` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeAclsResource {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_type: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub resource_name: Str,
-    /// Versions 1-3, default 3.
+    /// This field is encoded in schema versions 1-3, defaults to 3.
     pub pattern_type: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub acls: Vec<AclDescription>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -131,18 +131,18 @@ impl Decode for DescribeAclsResource {
     }
 }
 
-/// `AclDescription`, versions 1-3.
+/// The `AclDescription` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AclDescription {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub host: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub operation: i8,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub permission_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeClientQuotasRequest` versions 0-1, flexible 1+.
+//! Kafka's `DescribeClientQuotasRequest` schema. Versions: 0-1. Flexible versions: 1+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeClientQuotasRequest`, versions 0-1.
+/// The `DescribeClientQuotasRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeClientQuotasRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub components: Vec<ComponentData>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub strict: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -57,16 +57,16 @@ impl Decode for DescribeClientQuotasRequest {
     }
 }
 
-/// `ComponentData`, versions 0-1.
+/// The `ComponentData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ComponentData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub entity_type: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub match_type: i8,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub r#match: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,20 +1,20 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeClusterRequest` versions 0-2, flexible 0+.
+//! Kafka's `DescribeClusterRequest` schema. Versions: 0-2. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `DescribeClusterRequest`, versions 0-2.
+/// The `DescribeClusterRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClusterRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub include_cluster_authorized_operations: bool,
-    /// Versions 1-2, default 1.
+    /// This field is encoded in schema versions 1-2, defaults to 1.
     pub endpoint_type: i8,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub include_fenced_brokers: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

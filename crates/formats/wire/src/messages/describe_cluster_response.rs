@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeClusterResponse` versions 0-2, flexible 0+.
+//! Kafka's `DescribeClusterResponse` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,26 +8,26 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeClusterResponse`, versions 0-2.
+/// The `DescribeClusterResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeClusterResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub throttle_time_ms: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2, nullable 0-2, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 1-2, default 1.
+    /// This field is encoded in schema versions 1-2, defaults to 1.
     pub endpoint_type: i8,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub cluster_id: Str,
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub controller_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub brokers: Vec<DescribeClusterBroker>,
-    /// Versions 0-2, default -2147483648.
+    /// This field is encoded in schema versions 0-2, defaults to -2147483648.
     pub cluster_authorized_operations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -105,20 +105,20 @@ impl Decode for DescribeClusterResponse {
     }
 }
 
-/// `DescribeClusterBroker`, versions 0-2.
+/// The `DescribeClusterBroker` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeClusterBroker {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub broker_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub host: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub port: i32,
-    /// Versions 0-2, nullable 0-2, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, defaults to null.
     pub rack: Option<Str>,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub is_fenced: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

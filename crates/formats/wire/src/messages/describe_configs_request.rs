@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeConfigsRequest` versions 1-4, flexible 4+.
+//! Kafka's `DescribeConfigsRequest` schema. Versions: 1-4. Flexible versions: 4+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeConfigsRequest`, versions 1-4.
+/// The `DescribeConfigsRequest` structure of Kafka's protocol, in schema versions 1-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsRequest {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub resources: Vec<DescribeConfigsResource>,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub include_synonyms: bool,
-    /// Versions 3-4.
+    /// This field is encoded in schema versions 3-4.
     pub include_documentation: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -60,16 +60,16 @@ impl Decode for DescribeConfigsRequest {
     }
 }
 
-/// `DescribeConfigsResource`, versions 1-4.
+/// The `DescribeConfigsResource` structure of Kafka's protocol, in schema versions 1-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeConfigsResource {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub resource_type: i8,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub resource_name: Str,
-    /// Versions 1-4, nullable 1-4.
+    /// This field is encoded in schema versions 1-4, may be null in versions 1-4.
     pub configuration_keys: Option<Vec<Str>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeConfigsResponse` versions 1-4, flexible 4+.
+//! Kafka's `DescribeConfigsResponse` schema. Versions: 1-4. Flexible versions: 4+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeConfigsResponse`, versions 1-4.
+/// The `DescribeConfigsResponse` structure of Kafka's protocol, in schema versions 1-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeConfigsResponse {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub throttle_time_ms: i32,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub results: Vec<DescribeConfigsResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,20 +50,20 @@ impl Decode for DescribeConfigsResponse {
     }
 }
 
-/// `DescribeConfigsResult`, versions 1-4.
+/// The `DescribeConfigsResult` structure of Kafka's protocol, in schema versions 1-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeConfigsResult {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub error_code: ErrorCode,
-    /// Versions 1-4, nullable 1-4.
+    /// This field is encoded in schema versions 1-4, may be null in versions 1-4.
     pub error_message: Option<Str>,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub resource_type: i8,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub resource_name: Str,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub configs: Vec<DescribeConfigsResourceResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -116,26 +116,26 @@ impl Decode for DescribeConfigsResult {
     }
 }
 
-/// `DescribeConfigsResourceResult`, versions 1-4.
+/// The `DescribeConfigsResourceResult` structure of Kafka's protocol, in schema versions 1-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeConfigsResourceResult {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub name: Str,
-    /// Versions 1-4, nullable 1-4.
+    /// This field is encoded in schema versions 1-4, may be null in versions 1-4.
     pub value: Option<Str>,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub read_only: bool,
-    /// Versions 1-4, default -1.
+    /// This field is encoded in schema versions 1-4, defaults to -1.
     pub config_source: i8,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub is_sensitive: bool,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub synonyms: Vec<DescribeConfigsSynonym>,
-    /// Versions 3-4.
+    /// This field is encoded in schema versions 3-4.
     pub config_type: i8,
-    /// Versions 3-4, nullable 3-4.
+    /// This field is encoded in schema versions 3-4, may be null in versions 3-4.
     pub documentation: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -215,16 +215,16 @@ impl Decode for DescribeConfigsResourceResult {
     }
 }
 
-/// `DescribeConfigsSynonym`, versions 1-4.
+/// The `DescribeConfigsSynonym` structure of Kafka's protocol, in schema versions 1-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeConfigsSynonym {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub name: Str,
-    /// Versions 1-4, nullable 1-4.
+    /// This field is encoded in schema versions 1-4, may be null in versions 1-4.
     pub value: Option<Str>,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub source: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

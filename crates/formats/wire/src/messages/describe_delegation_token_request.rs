@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeDelegationTokenRequest` versions 1-3, flexible 2+.
+//! Kafka's `DescribeDelegationTokenRequest` schema. Versions: 1-3. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeDelegationTokenRequest`, versions 1-3.
+/// The `DescribeDelegationTokenRequest` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeDelegationTokenRequest {
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub owners: Option<Vec<DescribeDelegationTokenOwner>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -66,14 +66,14 @@ impl Decode for DescribeDelegationTokenRequest {
     }
 }
 
-/// `DescribeDelegationTokenOwner`, versions 1-3.
+/// The `DescribeDelegationTokenOwner` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeDelegationTokenOwner {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_type: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

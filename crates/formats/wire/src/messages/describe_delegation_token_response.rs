@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeDelegationTokenResponse` versions 1-3, flexible 2+.
+//! Kafka's `DescribeDelegationTokenResponse` schema. Versions: 1-3. Flexible versions: 2+.
 
 use bytes::Bytes;
 use keld_types::ErrorCode;
@@ -9,16 +9,16 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeDelegationTokenResponse`, versions 1-3.
+/// The `DescribeDelegationTokenResponse` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeDelegationTokenResponse {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub tokens: Vec<DescribedDelegationToken>,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub throttle_time_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -60,30 +60,30 @@ impl Decode for DescribeDelegationTokenResponse {
     }
 }
 
-/// `DescribedDelegationToken`, versions 1-3.
+/// The `DescribedDelegationToken` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribedDelegationToken {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_type: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_name: Str,
-    /// Versions 3.
+    /// This field is encoded in schema versions 3.
     pub token_requester_principal_type: Str,
-    /// Versions 3.
+    /// This field is encoded in schema versions 3.
     pub token_requester_principal_name: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub issue_timestamp: i64,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub expiry_timestamp: i64,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub max_timestamp: i64,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub token_id: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub hmac: Bytes,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub renewers: Vec<DescribedDelegationTokenRenewer>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -161,14 +161,14 @@ impl Decode for DescribedDelegationToken {
     }
 }
 
-/// `DescribedDelegationTokenRenewer`, versions 1-3.
+/// The `DescribedDelegationTokenRenewer` structure of Kafka's protocol, in schema versions 1-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribedDelegationTokenRenewer {
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_type: Str,
-    /// Versions 1-3.
+    /// This field is encoded in schema versions 1-3.
     pub principal_name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

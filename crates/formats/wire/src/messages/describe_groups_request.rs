@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeGroupsRequest` versions 0-6, flexible 5+.
+//! Kafka's `DescribeGroupsRequest` schema. Versions: 0-6. Flexible versions: 5+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeGroupsRequest`, versions 0-6.
+/// The `DescribeGroupsRequest` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeGroupsRequest {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub groups: Vec<Str>,
-    /// Versions 3-6.
+    /// This field is encoded in schema versions 3-6.
     pub include_authorized_operations: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeGroupsResponse` versions 0-6, flexible 5+.
+//! Kafka's `DescribeGroupsResponse` schema. Versions: 0-6. Flexible versions: 5+.
 
 use bytes::Bytes;
 use keld_types::ErrorCode;
@@ -9,14 +9,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeGroupsResponse`, versions 0-6.
+/// The `DescribeGroupsResponse` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeGroupsResponse {
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub throttle_time_ms: i32,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub groups: Vec<DescribedGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,26 +53,26 @@ impl Decode for DescribeGroupsResponse {
     }
 }
 
-/// `DescribedGroup`, versions 0-6.
+/// The `DescribedGroup` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedGroup {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub error_code: ErrorCode,
-    /// Versions 6, nullable 6, default null.
+    /// This field is encoded in schema versions 6, may be null in versions 6, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub group_id: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub group_state: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub protocol_type: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub protocol_data: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub members: Vec<DescribedGroupMember>,
-    /// Versions 3-6, default -2147483648.
+    /// This field is encoded in schema versions 3-6, defaults to -2147483648.
     pub authorized_operations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -146,22 +146,22 @@ impl Decode for DescribedGroup {
     }
 }
 
-/// `DescribedGroupMember`, versions 0-6.
+/// The `DescribedGroupMember` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribedGroupMember {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub member_id: Str,
-    /// Versions 4-6, nullable 4-6, default null.
+    /// This field is encoded in schema versions 4-6, may be null in versions 4-6, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub client_id: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub client_host: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub member_metadata: Bytes,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub member_assignment: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

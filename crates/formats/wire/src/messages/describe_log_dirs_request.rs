@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeLogDirsRequest` versions 1-5, flexible 2+.
+//! Kafka's `DescribeLogDirsRequest` schema. Versions: 1-5. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeLogDirsRequest`, versions 1-5.
+/// The `DescribeLogDirsRequest` structure of Kafka's protocol, in schema versions 1-5.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeLogDirsRequest {
-    /// Versions 1-5, nullable 1-5.
+    /// This field is encoded in schema versions 1-5, may be null in versions 1-5.
     pub topics: Option<Vec<DescribableLogDirTopic>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -61,14 +61,14 @@ impl Decode for DescribeLogDirsRequest {
     }
 }
 
-/// `DescribableLogDirTopic`, versions 1-5.
+/// The `DescribableLogDirTopic` structure of Kafka's protocol, in schema versions 1-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribableLogDirTopic {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub topic: Str,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

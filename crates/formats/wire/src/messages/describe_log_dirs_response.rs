@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeLogDirsResponse` versions 1-5, flexible 2+.
+//! Kafka's `DescribeLogDirsResponse` schema. Versions: 1-5. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeLogDirsResponse`, versions 1-5.
+/// The `DescribeLogDirsResponse` structure of Kafka's protocol, in schema versions 1-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsResponse {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub throttle_time_ms: i32,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub error_code: ErrorCode,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub results: Vec<DescribeLogDirsResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -60,22 +60,22 @@ impl Decode for DescribeLogDirsResponse {
     }
 }
 
-/// `DescribeLogDirsResult`, versions 1-5.
+/// The `DescribeLogDirsResult` structure of Kafka's protocol, in schema versions 1-5.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeLogDirsResult {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub error_code: ErrorCode,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub log_dir: Str,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub topics: Vec<DescribeLogDirsTopic>,
-    /// Versions 4-5, default -1.
+    /// This field is encoded in schema versions 4-5, defaults to -1.
     pub total_bytes: i64,
-    /// Versions 4-5, default -1.
+    /// This field is encoded in schema versions 4-5, defaults to -1.
     pub usable_bytes: i64,
-    /// Versions 5.
+    /// This field is encoded in schema versions 5.
     pub is_cordoned: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -128,14 +128,14 @@ impl Decode for DescribeLogDirsResult {
     }
 }
 
-/// `DescribeLogDirsTopic`, versions 1-5.
+/// The `DescribeLogDirsTopic` structure of Kafka's protocol, in schema versions 1-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsTopic {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub name: Str,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub partitions: Vec<DescribeLogDirsPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -160,18 +160,18 @@ impl Decode for DescribeLogDirsTopic {
     }
 }
 
-/// `DescribeLogDirsPartition`, versions 1-5.
+/// The `DescribeLogDirsPartition` structure of Kafka's protocol, in schema versions 1-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeLogDirsPartition {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub partition_index: i32,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub partition_size: i64,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub offset_lag: i64,
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub is_future_key: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeProducersRequest` versions 0, flexible 0+.
+//! Kafka's `DescribeProducersRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeProducersRequest`, versions 0.
+/// The `DescribeProducersRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeProducersRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<TopicRequest>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -42,14 +42,14 @@ impl Decode for DescribeProducersRequest {
     }
 }
 
-/// `TopicRequest`, versions 0.
+/// The `TopicRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_indexes: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeProducersResponse` versions 0, flexible 0+.
+//! Kafka's `DescribeProducersResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeProducersResponse`, versions 0.
+/// The `DescribeProducersResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeProducersResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<TopicResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -48,14 +48,14 @@ impl Decode for DescribeProducersResponse {
     }
 }
 
-/// `TopicResponse`, versions 0.
+/// The `TopicResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -78,18 +78,18 @@ impl Decode for TopicResponse {
     }
 }
 
-/// `PartitionResponse`, versions 0.
+/// The `PartitionResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub active_producers: Vec<ProducerState>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -121,22 +121,22 @@ impl Decode for PartitionResponse {
     }
 }
 
-/// `ProducerState`, versions 0.
+/// The `ProducerState` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProducerState {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_id: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_epoch: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub last_sequence: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub last_timestamp: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub coordinator_epoch: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub current_txn_start_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

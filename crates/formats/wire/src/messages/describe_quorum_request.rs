@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeQuorumRequest` versions 0-2, flexible 0+.
+//! Kafka's `DescribeQuorumRequest` schema. Versions: 0-2. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeQuorumRequest`, versions 0-2.
+/// The `DescribeQuorumRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeQuorumRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topics: Vec<TopicData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -42,14 +42,14 @@ impl Decode for DescribeQuorumRequest {
     }
 }
 
-/// `TopicData`, versions 0-2.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic_name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -72,12 +72,12 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-2.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_index: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeQuorumResponse` versions 0-2, flexible 0+.
+//! Kafka's `DescribeQuorumResponse` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeQuorumResponse`, versions 0-2.
+/// The `DescribeQuorumResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeQuorumResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 2, nullable 2.
+    /// This field is encoded in schema versions 2, may be null in versions 2.
     pub error_message: Option<Str>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topics: Vec<TopicData>,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub nodes: Vec<Node>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -87,14 +87,14 @@ impl Decode for DescribeQuorumResponse {
     }
 }
 
-/// `TopicData`, versions 0-2.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic_name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -117,26 +117,26 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-2.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_index: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 2, nullable 2.
+    /// This field is encoded in schema versions 2, may be null in versions 2.
     pub error_message: Option<Str>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub leader_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub leader_epoch: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub high_watermark: i64,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub current_voters: Vec<ReplicaState>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub observers: Vec<ReplicaState>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -198,14 +198,14 @@ impl Decode for PartitionData {
     }
 }
 
-/// `Node`, versions 2.
+/// The `Node` structure of Kafka's protocol, in schema versions 2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Node {
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub node_id: i32,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub listeners: Vec<Listener>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -228,16 +228,16 @@ impl Decode for Node {
     }
 }
 
-/// `Listener`, versions 2.
+/// The `Listener` structure of Kafka's protocol, in schema versions 2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Listener {
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub name: Str,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub host: Str,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -262,20 +262,20 @@ impl Decode for Listener {
     }
 }
 
-/// `ReplicaState`, versions 0-2.
+/// The `ReplicaState` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicaState {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub replica_id: i32,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub replica_directory_id: Uuid,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub log_end_offset: i64,
-    /// Versions 1-2, default -1.
+    /// This field is encoded in schema versions 1-2, defaults to -1.
     pub last_fetch_timestamp: i64,
-    /// Versions 1-2, default -1.
+    /// This field is encoded in schema versions 1-2, defaults to -1.
     pub last_caught_up_timestamp: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

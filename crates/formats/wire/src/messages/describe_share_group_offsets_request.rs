@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeShareGroupOffsetsRequest` versions 0-1, flexible 0+.
+//! Kafka's `DescribeShareGroupOffsetsRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeShareGroupOffsetsRequest`, versions 0-1.
+/// The `DescribeShareGroupOffsetsRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeShareGroupOffsetsRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub groups: Vec<DescribeShareGroupOffsetsRequestGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -47,14 +47,14 @@ impl Decode for DescribeShareGroupOffsetsRequest {
     }
 }
 
-/// `DescribeShareGroupOffsetsRequestGroup`, versions 0-1.
+/// The `DescribeShareGroupOffsetsRequestGroup` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeShareGroupOffsetsRequestGroup {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub topics: Option<Vec<DescribeShareGroupOffsetsRequestTopic>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -103,14 +103,14 @@ impl Decode for DescribeShareGroupOffsetsRequestGroup {
     }
 }
 
-/// `DescribeShareGroupOffsetsRequestTopic`, versions 0-1.
+/// The `DescribeShareGroupOffsetsRequestTopic` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeShareGroupOffsetsRequestTopic {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeShareGroupOffsetsResponse` versions 0-1, flexible 0+.
+//! Kafka's `DescribeShareGroupOffsetsResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeShareGroupOffsetsResponse`, versions 0-1.
+/// The `DescribeShareGroupOffsetsResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeShareGroupOffsetsResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub groups: Vec<DescribeShareGroupOffsetsResponseGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,18 +53,18 @@ impl Decode for DescribeShareGroupOffsetsResponse {
     }
 }
 
-/// `DescribeShareGroupOffsetsResponseGroup`, versions 0-1.
+/// The `DescribeShareGroupOffsetsResponseGroup` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeShareGroupOffsetsResponseGroup {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<DescribeShareGroupOffsetsResponseTopic>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -109,16 +109,16 @@ impl Decode for DescribeShareGroupOffsetsResponseGroup {
     }
 }
 
-/// `DescribeShareGroupOffsetsResponseTopic`, versions 0-1.
+/// The `DescribeShareGroupOffsetsResponseTopic` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeShareGroupOffsetsResponseTopic {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<DescribeShareGroupOffsetsResponsePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -157,22 +157,22 @@ impl Decode for DescribeShareGroupOffsetsResponseTopic {
     }
 }
 
-/// `DescribeShareGroupOffsetsResponsePartition`, versions 0-1.
+/// The `DescribeShareGroupOffsetsResponsePartition` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeShareGroupOffsetsResponsePartition {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_index: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub start_offset: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub lag: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeTopicPartitionsRequest` versions 0, flexible 0+.
+//! Kafka's `DescribeTopicPartitionsRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DescribeTopicPartitionsRequest`, versions 0.
+/// The `DescribeTopicPartitionsRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeTopicPartitionsRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<TopicRequest>,
-    /// Versions 0, default 2000.
+    /// This field is encoded in schema versions 0, defaults to 2000.
     pub response_partition_limit: i32,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub cursor: Option<Cursor>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -71,12 +71,12 @@ impl Decode for DescribeTopicPartitionsRequest {
     }
 }
 
-/// `TopicRequest`, versions 0.
+/// The `TopicRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -97,14 +97,14 @@ impl Decode for TopicRequest {
     }
 }
 
-/// `Cursor`, versions 0.
+/// The `Cursor` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Cursor {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

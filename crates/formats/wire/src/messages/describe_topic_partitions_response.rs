@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeTopicPartitionsResponse` versions 0, flexible 0+.
+//! Kafka's `DescribeTopicPartitionsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeTopicPartitionsResponse`, versions 0.
+/// The `DescribeTopicPartitionsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeTopicPartitionsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<DescribeTopicPartitionsResponseTopic>,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub next_cursor: Option<Cursor>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -66,22 +66,22 @@ impl Decode for DescribeTopicPartitionsResponse {
     }
 }
 
-/// `DescribeTopicPartitionsResponseTopic`, versions 0.
+/// The `DescribeTopicPartitionsResponseTopic` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeTopicPartitionsResponseTopic {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub name: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub is_internal: bool,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<DescribeTopicPartitionsResponsePartition>,
-    /// Versions 0, default -2147483648.
+    /// This field is encoded in schema versions 0, defaults to -2147483648.
     pub topic_authorized_operations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -145,28 +145,28 @@ impl Decode for DescribeTopicPartitionsResponseTopic {
     }
 }
 
-/// `DescribeTopicPartitionsResponsePartition`, versions 0.
+/// The `DescribeTopicPartitionsResponsePartition` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeTopicPartitionsResponsePartition {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub leader_id: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub replica_nodes: Vec<i32>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub isr_nodes: Vec<i32>,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub eligible_leader_replicas: Option<Vec<i32>>,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub last_known_elr: Option<Vec<i32>>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub offline_replicas: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -253,14 +253,14 @@ impl Decode for DescribeTopicPartitionsResponsePartition {
     }
 }
 
-/// `Cursor`, versions 0.
+/// The `Cursor` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Cursor {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

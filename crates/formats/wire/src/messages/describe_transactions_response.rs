@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeTransactionsResponse` versions 0, flexible 0+.
+//! Kafka's `DescribeTransactionsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeTransactionsResponse`, versions 0.
+/// The `DescribeTransactionsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DescribeTransactionsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub transaction_states: Vec<TransactionState>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -62,26 +62,26 @@ impl Decode for DescribeTransactionsResponse {
     }
 }
 
-/// `TransactionState`, versions 0.
+/// The `TransactionState` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TransactionState {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub transactional_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub transaction_state: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub transaction_timeout_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub transaction_start_time_ms: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_id: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_epoch: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<TopicData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -116,14 +116,14 @@ impl Decode for TransactionState {
     }
 }
 
-/// `TopicData`, versions 0.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DescribeUserScramCredentialsResponse` versions 0, flexible 0+.
+//! Kafka's `DescribeUserScramCredentialsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `DescribeUserScramCredentialsResponse`, versions 0.
+/// The `DescribeUserScramCredentialsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeUserScramCredentialsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub results: Vec<DescribeUserScramCredentialsResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -86,18 +86,18 @@ impl Decode for DescribeUserScramCredentialsResponse {
     }
 }
 
-/// `DescribeUserScramCredentialsResult`, versions 0.
+/// The `DescribeUserScramCredentialsResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribeUserScramCredentialsResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub user: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub credential_infos: Vec<CredentialInfo>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -159,14 +159,14 @@ impl Decode for DescribeUserScramCredentialsResult {
     }
 }
 
-/// `CredentialInfo`, versions 0.
+/// The `CredentialInfo` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CredentialInfo {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub mechanism: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub iterations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

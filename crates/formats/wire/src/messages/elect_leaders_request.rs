@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ElectLeadersRequest` versions 0-2, flexible 2+.
+//! Kafka's `ElectLeadersRequest` schema. Versions: 0-2. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ElectLeadersRequest`, versions 0-2.
+/// The `ElectLeadersRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ElectLeadersRequest {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub election_type: i8,
-    /// Versions 0-2, nullable 0-2.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2.
     pub topic_partitions: Option<Vec<TopicPartitions>>,
-    /// Versions 0-2, default 60000.
+    /// This field is encoded in schema versions 0-2, defaults to 60000.
     pub timeout_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -78,14 +78,14 @@ impl Decode for ElectLeadersRequest {
     }
 }
 
-/// `TopicPartitions`, versions 0-2.
+/// The `TopicPartitions` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ElectLeadersResponse` versions 0-2, flexible 2+.
+//! Kafka's `ElectLeadersResponse` schema. Versions: 0-2. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `ElectLeadersResponse`, versions 0-2.
+/// The `ElectLeadersResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ElectLeadersResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub throttle_time_ms: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub replica_election_results: Vec<ReplicaElectionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -75,14 +75,14 @@ impl Decode for ElectLeadersResponse {
     }
 }
 
-/// `ReplicaElectionResult`, versions 0-2.
+/// The `ReplicaElectionResult` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReplicaElectionResult {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_result: Vec<PartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -116,16 +116,16 @@ impl Decode for ReplicaElectionResult {
     }
 }
 
-/// `PartitionResult`, versions 0-2.
+/// The `PartitionResult` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionResult {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2, nullable 0-2.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `EndQuorumEpochRequest` versions 0-1, flexible 1+.
+//! Kafka's `EndQuorumEpochRequest` schema. Versions: 0-1. Flexible versions: 1+.
 
 use keld_types::Uuid;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `EndQuorumEpochRequest`, versions 0-1.
+/// The `EndQuorumEpochRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EndQuorumEpochRequest {
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<TopicData>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub leader_endpoints: Vec<LeaderEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -70,14 +70,14 @@ impl Decode for EndQuorumEpochRequest {
     }
 }
 
-/// `TopicData`, versions 0-1.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -102,20 +102,20 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-1.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_index: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub preferred_successors: Vec<i32>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub preferred_candidates: Vec<ReplicaInfo>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -163,14 +163,14 @@ impl Decode for PartitionData {
     }
 }
 
-/// `ReplicaInfo`, versions 1.
+/// The `ReplicaInfo` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReplicaInfo {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub candidate_id: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub candidate_directory_id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -193,16 +193,16 @@ impl Decode for ReplicaInfo {
     }
 }
 
-/// `LeaderEndpoint`, versions 1.
+/// The `LeaderEndpoint` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaderEndpoint {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub name: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub host: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `EndQuorumEpochResponse` versions 0-1, flexible 1+.
+//! Kafka's `EndQuorumEpochResponse` schema. Versions: 0-1. Flexible versions: 1+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `EndQuorumEpochResponse`, versions 0-1.
+/// The `EndQuorumEpochResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EndQuorumEpochResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<TopicData>,
-    /// Versions 1, tag 0.
+    /// This field is encoded in schema versions 1, has the tag 0.
     pub node_endpoints: Vec<NodeEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -91,14 +91,14 @@ impl Decode for EndQuorumEpochResponse {
     }
 }
 
-/// `TopicData`, versions 0-1.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -123,18 +123,18 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-1.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition_index: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -163,16 +163,16 @@ impl Decode for PartitionData {
     }
 }
 
-/// `NodeEndpoint`, versions 1.
+/// The `NodeEndpoint` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub node_id: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub host: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

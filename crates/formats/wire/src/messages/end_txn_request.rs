@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `EndTxnRequest` versions 0-5, flexible 3+.
+//! Kafka's `EndTxnRequest` schema. Versions: 0-5. Flexible versions: 3+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `EndTxnRequest`, versions 0-5.
+/// The `EndTxnRequest` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EndTxnRequest {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub transactional_id: Str,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub producer_id: i64,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub producer_epoch: i16,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub committed: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

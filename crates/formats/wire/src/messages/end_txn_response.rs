@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `EndTxnResponse` versions 0-5, flexible 3+.
+//! Kafka's `EndTxnResponse` schema. Versions: 0-5. Flexible versions: 3+.
 
 use keld_types::ErrorCode;
 
@@ -7,18 +7,18 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `EndTxnResponse`, versions 0-5.
+/// The `EndTxnResponse` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EndTxnResponse {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub throttle_time_ms: i32,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub error_code: ErrorCode,
-    /// Versions 5, default -1.
+    /// This field is encoded in schema versions 5, defaults to -1.
     pub producer_id: i64,
-    /// Versions 5, default -1.
+    /// This field is encoded in schema versions 5, defaults to -1.
     pub producer_epoch: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `EnvelopeRequest` versions 0, flexible 0+.
+//! Kafka's `EnvelopeRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 
@@ -7,16 +7,16 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `EnvelopeRequest`, versions 0.
+/// The `EnvelopeRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EnvelopeRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub request_data: Bytes,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub request_principal: Option<Bytes>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_host_address: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `FetchRequest` versions 4-18, flexible 12+.
+//! Kafka's `FetchRequest` schema. Versions: 4-18. Flexible versions: 12+.
 
 use keld_types::Uuid;
 
@@ -8,34 +8,34 @@ use crate::{
     VersionRange,
 };
 
-/// `FetchRequest`, versions 4-18.
+/// The `FetchRequest` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchRequest {
-    /// Versions 12-18, nullable 12-18, tag 0, default null.
+    /// This field is encoded in schema versions 12-18, may be null in versions 12-18, has the tag 0, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 4-14, default -1.
+    /// This field is encoded in schema versions 4-14, defaults to -1.
     pub replica_id: i32,
-    /// Versions 15-18, tag 1.
+    /// This field is encoded in schema versions 15-18, has the tag 1.
     pub replica_state: ReplicaState,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub max_wait_ms: i32,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub min_bytes: i32,
-    /// Versions 4-18, default 0x7fffffff.
+    /// This field is encoded in schema versions 4-18, defaults to 0x7fffffff.
     pub max_bytes: i32,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub isolation_level: i8,
-    /// Versions 7-18.
+    /// This field is encoded in schema versions 7-18.
     pub session_id: i32,
-    /// Versions 7-18, default -1.
+    /// This field is encoded in schema versions 7-18, defaults to -1.
     pub session_epoch: i32,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub topics: Vec<FetchTopic>,
-    /// Versions 7-18.
+    /// This field is encoded in schema versions 7-18.
     pub forgotten_topics_data: Vec<ForgottenTopic>,
-    /// Versions 11-18.
+    /// This field is encoded in schema versions 11-18.
     pub rack_id: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -182,14 +182,14 @@ impl Decode for FetchRequest {
     }
 }
 
-/// `ReplicaState`, versions 15-18.
+/// The `ReplicaState` structure of Kafka's protocol, in schema versions 15-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplicaState {
-    /// Versions 15-18, default -1.
+    /// This field is encoded in schema versions 15-18, defaults to -1.
     pub replica_id: i32,
-    /// Versions 15-18, default -1.
+    /// This field is encoded in schema versions 15-18, defaults to -1.
     pub replica_epoch: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -218,16 +218,16 @@ impl Decode for ReplicaState {
     }
 }
 
-/// `FetchTopic`, versions 4-18.
+/// The `FetchTopic` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchTopic {
-    /// Versions 4-12.
+    /// This field is encoded in schema versions 4-12.
     pub topic: Str,
-    /// Versions 13-18.
+    /// This field is encoded in schema versions 13-18.
     pub topic_id: Uuid,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub partitions: Vec<FetchPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -262,26 +262,26 @@ impl Decode for FetchTopic {
     }
 }
 
-/// `FetchPartition`, versions 4-18.
+/// The `FetchPartition` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchPartition {
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub partition: i32,
-    /// Versions 9-18, default -1.
+    /// This field is encoded in schema versions 9-18, defaults to -1.
     pub current_leader_epoch: i32,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub fetch_offset: i64,
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub last_fetched_epoch: i32,
-    /// Versions 5-18, default -1.
+    /// This field is encoded in schema versions 5-18, defaults to -1.
     pub log_start_offset: i64,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub partition_max_bytes: i32,
-    /// Versions 17-18, tag 0.
+    /// This field is encoded in schema versions 17-18, has the tag 0.
     pub replica_directory_id: Uuid,
-    /// Versions 18, tag 1, default 9223372036854775807.
+    /// This field is encoded in schema versions 18, has the tag 1, defaults to 9223372036854775807.
     pub high_watermark: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -387,16 +387,16 @@ impl Decode for FetchPartition {
     }
 }
 
-/// `ForgottenTopic`, versions 7-18.
+/// The `ForgottenTopic` structure of Kafka's protocol, in schema versions 7-18.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ForgottenTopic {
-    /// Versions 7-12.
+    /// This field is encoded in schema versions 7-12.
     pub topic: Str,
-    /// Versions 13-18.
+    /// This field is encoded in schema versions 13-18.
     pub topic_id: Uuid,
-    /// Versions 7-18.
+    /// This field is encoded in schema versions 7-18.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

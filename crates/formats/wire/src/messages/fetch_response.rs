@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `FetchResponse` versions 4-18, flexible 12+.
+//! Kafka's `FetchResponse` schema. Versions: 4-18. Flexible versions: 12+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,20 +8,20 @@ use crate::{
     TaggedFields, VersionRange,
 };
 
-/// `FetchResponse`, versions 4-18.
+/// The `FetchResponse` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchResponse {
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub throttle_time_ms: i32,
-    /// Versions 7-18.
+    /// This field is encoded in schema versions 7-18.
     pub error_code: ErrorCode,
-    /// Versions 7-18.
+    /// This field is encoded in schema versions 7-18.
     pub session_id: i32,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub responses: Vec<FetchableTopicResponse>,
-    /// Versions 16-18, tag 0.
+    /// This field is encoded in schema versions 16-18, has the tag 0.
     pub node_endpoints: Vec<NodeEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -106,16 +106,16 @@ impl Decode for FetchResponse {
     }
 }
 
-/// `FetchableTopicResponse`, versions 4-18.
+/// The `FetchableTopicResponse` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchableTopicResponse {
-    /// Versions 4-12.
+    /// This field is encoded in schema versions 4-12.
     pub topic: Str,
-    /// Versions 13-18.
+    /// This field is encoded in schema versions 13-18.
     pub topic_id: Uuid,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -150,32 +150,32 @@ impl Decode for FetchableTopicResponse {
     }
 }
 
-/// `PartitionData`, versions 4-18.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionData {
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub partition_index: i32,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub error_code: ErrorCode,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub high_watermark: i64,
-    /// Versions 4-18, default -1.
+    /// This field is encoded in schema versions 4-18, defaults to -1.
     pub last_stable_offset: i64,
-    /// Versions 5-18, default -1.
+    /// This field is encoded in schema versions 5-18, defaults to -1.
     pub log_start_offset: i64,
-    /// Versions 12-18, tag 0.
+    /// This field is encoded in schema versions 12-18, has the tag 0.
     pub diverging_epoch: EpochEndOffset,
-    /// Versions 12-18, tag 1.
+    /// This field is encoded in schema versions 12-18, has the tag 1.
     pub current_leader: LeaderIdAndEpoch,
-    /// Versions 12-18, tag 2.
+    /// This field is encoded in schema versions 12-18, has the tag 2.
     pub snapshot_id: SnapshotId,
-    /// Versions 4-18, nullable 4-18.
+    /// This field is encoded in schema versions 4-18, may be null in versions 4-18.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
-    /// Versions 11-18, default -1.
+    /// This field is encoded in schema versions 11-18, defaults to -1.
     pub preferred_read_replica: i32,
-    /// Versions 4-18, nullable 4-18.
+    /// This field is encoded in schema versions 4-18, may be null in versions 4-18.
     pub records: Option<Records>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -306,14 +306,14 @@ impl Decode for PartitionData {
     }
 }
 
-/// `EpochEndOffset`, versions 12-18.
+/// The `EpochEndOffset` structure of Kafka's protocol, in schema versions 12-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EpochEndOffset {
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub epoch: i32,
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub end_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -342,14 +342,14 @@ impl Decode for EpochEndOffset {
     }
 }
 
-/// `LeaderIdAndEpoch`, versions 12-18.
+/// The `LeaderIdAndEpoch` structure of Kafka's protocol, in schema versions 12-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeaderIdAndEpoch {
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub leader_id: i32,
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -378,14 +378,14 @@ impl Decode for LeaderIdAndEpoch {
     }
 }
 
-/// `SnapshotId`, versions 12-18.
+/// The `SnapshotId` structure of Kafka's protocol, in schema versions 12-18.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotId {
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub end_offset: i64,
-    /// Versions 12-18, default -1.
+    /// This field is encoded in schema versions 12-18, defaults to -1.
     pub epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -414,14 +414,14 @@ impl Decode for SnapshotId {
     }
 }
 
-/// `AbortedTransaction`, versions 4-18.
+/// The `AbortedTransaction` structure of Kafka's protocol, in schema versions 4-18.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AbortedTransaction {
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub producer_id: i64,
-    /// Versions 4-18.
+    /// This field is encoded in schema versions 4-18.
     pub first_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -446,18 +446,18 @@ impl Decode for AbortedTransaction {
     }
 }
 
-/// `NodeEndpoint`, versions 16-18.
+/// The `NodeEndpoint` structure of Kafka's protocol, in schema versions 16-18.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// Versions 16-18.
+    /// This field is encoded in schema versions 16-18.
     pub node_id: i32,
-    /// Versions 16-18.
+    /// This field is encoded in schema versions 16-18.
     pub host: Str,
-    /// Versions 16-18.
+    /// This field is encoded in schema versions 16-18.
     pub port: i32,
-    /// Versions 16-18, nullable 16-18, default null.
+    /// This field is encoded in schema versions 16-18, may be null in versions 16-18, defaults to null.
     pub rack: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

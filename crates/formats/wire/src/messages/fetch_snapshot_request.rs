@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `FetchSnapshotRequest` versions 0-1, flexible 0+.
+//! Kafka's `FetchSnapshotRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `FetchSnapshotRequest`, versions 0-1.
+/// The `FetchSnapshotRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchSnapshotRequest {
-    /// Versions 0-1, nullable 0-1, tag 0, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, has the tag 0, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 0-1, default -1.
+    /// This field is encoded in schema versions 0-1, defaults to -1.
     pub replica_id: i32,
-    /// Versions 0-1, default 0x7fffffff.
+    /// This field is encoded in schema versions 0-1, defaults to 0x7fffffff.
     pub max_bytes: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<TopicSnapshot>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -90,14 +90,14 @@ impl Decode for FetchSnapshotRequest {
     }
 }
 
-/// `TopicSnapshot`, versions 0-1.
+/// The `TopicSnapshot` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicSnapshot {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionSnapshot>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -120,20 +120,20 @@ impl Decode for TopicSnapshot {
     }
 }
 
-/// `PartitionSnapshot`, versions 0-1.
+/// The `PartitionSnapshot` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionSnapshot {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub current_leader_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub snapshot_id: SnapshotId,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub position: i64,
-    /// Versions 1, tag 0.
+    /// This field is encoded in schema versions 1, has the tag 0.
     pub replica_directory_id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -183,14 +183,14 @@ impl Decode for PartitionSnapshot {
     }
 }
 
-/// `SnapshotId`, versions 0-1.
+/// The `SnapshotId` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SnapshotId {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub end_offset: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

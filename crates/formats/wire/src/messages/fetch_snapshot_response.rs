@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `FetchSnapshotResponse` versions 0-1, flexible 0+.
+//! Kafka's `FetchSnapshotResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,18 +8,18 @@ use crate::{
     TaggedFields, VersionRange,
 };
 
-/// `FetchSnapshotResponse`, versions 0-1.
+/// The `FetchSnapshotResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchSnapshotResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<TopicSnapshot>,
-    /// Versions 1, tag 0.
+    /// This field is encoded in schema versions 1, has the tag 0.
     pub node_endpoints: Vec<NodeEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -92,14 +92,14 @@ impl Decode for FetchSnapshotResponse {
     }
 }
 
-/// `TopicSnapshot`, versions 0-1.
+/// The `TopicSnapshot` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicSnapshot {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionSnapshot>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -122,24 +122,24 @@ impl Decode for TopicSnapshot {
     }
 }
 
-/// `PartitionSnapshot`, versions 0-1.
+/// The `PartitionSnapshot` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionSnapshot {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub index: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub snapshot_id: SnapshotId,
-    /// Versions 0-1, tag 0.
+    /// This field is encoded in schema versions 0-1, has the tag 0.
     pub current_leader: LeaderIdAndEpoch,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub size: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub position: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub unaligned_records: Records,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -186,14 +186,14 @@ impl Decode for PartitionSnapshot {
     }
 }
 
-/// `SnapshotId`, versions 0-1.
+/// The `SnapshotId` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SnapshotId {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub end_offset: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -216,14 +216,14 @@ impl Decode for SnapshotId {
     }
 }
 
-/// `LeaderIdAndEpoch`, versions 0-1.
+/// The `LeaderIdAndEpoch` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaderIdAndEpoch {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -246,16 +246,16 @@ impl Decode for LeaderIdAndEpoch {
     }
 }
 
-/// `NodeEndpoint`, versions 1.
+/// The `NodeEndpoint` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub node_id: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub host: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

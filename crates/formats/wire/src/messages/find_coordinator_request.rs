@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `FindCoordinatorRequest` versions 0-6, flexible 3+.
+//! Kafka's `FindCoordinatorRequest` schema. Versions: 0-6. Flexible versions: 3+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `FindCoordinatorRequest`, versions 0-6.
+/// The `FindCoordinatorRequest` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FindCoordinatorRequest {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub key: Str,
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub key_type: i8,
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub coordinator_keys: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

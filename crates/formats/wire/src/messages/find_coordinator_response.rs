@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `FindCoordinatorResponse` versions 0-6, flexible 3+.
+//! Kafka's `FindCoordinatorResponse` schema. Versions: 0-6. Flexible versions: 3+.
 
 use keld_types::ErrorCode;
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `FindCoordinatorResponse`, versions 0-6.
+/// The `FindCoordinatorResponse` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FindCoordinatorResponse {
-    /// Versions 1-6.
+    /// This field is encoded in schema versions 1-6.
     pub throttle_time_ms: i32,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub error_code: ErrorCode,
-    /// Versions 1-3, nullable 1-3.
+    /// This field is encoded in schema versions 1-3, may be null in versions 1-3.
     pub error_message: Option<Str>,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub node_id: i32,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub host: Str,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub port: i32,
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub coordinators: Vec<Coordinator>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -143,22 +143,22 @@ impl Decode for FindCoordinatorResponse {
     }
 }
 
-/// `Coordinator`, versions 4-6.
+/// The `Coordinator` structure of Kafka's protocol, in schema versions 4-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Coordinator {
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub key: Str,
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub node_id: i32,
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub host: Str,
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub port: i32,
-    /// Versions 4-6.
+    /// This field is encoded in schema versions 4-6.
     pub error_code: ErrorCode,
-    /// Versions 4-6, nullable 4-6.
+    /// This field is encoded in schema versions 4-6, may be null in versions 4-6.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

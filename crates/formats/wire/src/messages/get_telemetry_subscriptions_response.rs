@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `GetTelemetrySubscriptionsResponse` versions 0, flexible 0+.
+//! Kafka's `GetTelemetrySubscriptionsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,28 +8,28 @@ use crate::{
     VersionRange,
 };
 
-/// `GetTelemetrySubscriptionsResponse`, versions 0.
+/// The `GetTelemetrySubscriptionsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct GetTelemetrySubscriptionsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_instance_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subscription_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub accepted_compression_types: Vec<i8>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub push_interval_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub telemetry_max_bytes: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub delta_temporality: bool,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub requested_metrics: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

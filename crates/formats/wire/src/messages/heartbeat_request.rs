@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `HeartbeatRequest` versions 0-4, flexible 4+.
+//! Kafka's `HeartbeatRequest` schema. Versions: 0-4. Flexible versions: 4+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `HeartbeatRequest`, versions 0-4.
+/// The `HeartbeatRequest` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct HeartbeatRequest {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub group_id: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub generation_id: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub member_id: Str,
-    /// Versions 3-4, nullable 3-4, default null.
+    /// This field is encoded in schema versions 3-4, may be null in versions 3-4, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

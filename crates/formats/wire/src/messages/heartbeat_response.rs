@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `HeartbeatResponse` versions 0-4, flexible 4+.
+//! Kafka's `HeartbeatResponse` schema. Versions: 0-4. Flexible versions: 4+.
 
 use keld_types::ErrorCode;
 
@@ -7,14 +7,14 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `HeartbeatResponse`, versions 0-4.
+/// The `HeartbeatResponse` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct HeartbeatResponse {
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub throttle_time_ms: i32,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `IncrementalAlterConfigsRequest` versions 0-1, flexible 1+.
+//! Kafka's `IncrementalAlterConfigsRequest` schema. Versions: 0-1. Flexible versions: 1+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `IncrementalAlterConfigsRequest`, versions 0-1.
+/// The `IncrementalAlterConfigsRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct IncrementalAlterConfigsRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub resources: Vec<AlterConfigsResource>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub validate_only: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -62,16 +62,16 @@ impl Decode for IncrementalAlterConfigsRequest {
     }
 }
 
-/// `AlterConfigsResource`, versions 0-1.
+/// The `AlterConfigsResource` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AlterConfigsResource {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub resource_type: i8,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub resource_name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub configs: Vec<AlterableConfig>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -98,16 +98,16 @@ impl Decode for AlterConfigsResource {
     }
 }
 
-/// `AlterableConfig`, versions 0-1.
+/// The `AlterableConfig` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterableConfig {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub config_operation: i8,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub value: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

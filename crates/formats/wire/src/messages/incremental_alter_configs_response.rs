@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `IncrementalAlterConfigsResponse` versions 0-1, flexible 1+.
+//! Kafka's `IncrementalAlterConfigsResponse` schema. Versions: 0-1. Flexible versions: 1+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `IncrementalAlterConfigsResponse`, versions 0-1.
+/// The `IncrementalAlterConfigsResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct IncrementalAlterConfigsResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub responses: Vec<AlterConfigsResourceResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -64,18 +64,18 @@ impl Decode for IncrementalAlterConfigsResponse {
     }
 }
 
-/// `AlterConfigsResourceResponse`, versions 0-1.
+/// The `AlterConfigsResourceResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterConfigsResourceResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub error_message: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub resource_type: i8,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub resource_name: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

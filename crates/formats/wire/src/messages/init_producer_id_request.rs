@@ -1,27 +1,27 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `InitProducerIdRequest` versions 0-6, flexible 2+.
+//! Kafka's `InitProducerIdRequest` schema. Versions: 0-6. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `InitProducerIdRequest`, versions 0-6.
+/// The `InitProducerIdRequest` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerIdRequest {
-    /// Versions 0-6, nullable 0-6.
+    /// This field is encoded in schema versions 0-6, may be null in versions 0-6.
     pub transactional_id: Option<Str>,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub transaction_timeout_ms: i32,
-    /// Versions 3-6, default -1.
+    /// This field is encoded in schema versions 3-6, defaults to -1.
     pub producer_id: i64,
-    /// Versions 3-6, default -1.
+    /// This field is encoded in schema versions 3-6, defaults to -1.
     pub producer_epoch: i16,
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub enable2_pc: bool,
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub keep_prepared_txn: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

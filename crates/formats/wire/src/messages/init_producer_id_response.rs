@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `InitProducerIdResponse` versions 0-6, flexible 2+.
+//! Kafka's `InitProducerIdResponse` schema. Versions: 0-6. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -7,22 +7,22 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `InitProducerIdResponse`, versions 0-6.
+/// The `InitProducerIdResponse` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InitProducerIdResponse {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub throttle_time_ms: i32,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub error_code: ErrorCode,
-    /// Versions 0-6, default -1.
+    /// This field is encoded in schema versions 0-6, defaults to -1.
     pub producer_id: i64,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub producer_epoch: i16,
-    /// Versions 6, default -1.
+    /// This field is encoded in schema versions 6, defaults to -1.
     pub ongoing_txn_producer_id: i64,
-    /// Versions 6, default -1.
+    /// This field is encoded in schema versions 6, defaults to -1.
     pub ongoing_txn_producer_epoch: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

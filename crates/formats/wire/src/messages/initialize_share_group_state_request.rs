@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `InitializeShareGroupStateRequest` versions 0, flexible 0+.
+//! Kafka's `InitializeShareGroupStateRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `InitializeShareGroupStateRequest`, versions 0.
+/// The `InitializeShareGroupStateRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct InitializeShareGroupStateRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<InitializeStateData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,14 +53,14 @@ impl Decode for InitializeShareGroupStateRequest {
     }
 }
 
-/// `InitializeStateData`, versions 0.
+/// The `InitializeStateData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct InitializeStateData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -83,16 +83,16 @@ impl Decode for InitializeStateData {
     }
 }
 
-/// `PartitionData`, versions 0.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub start_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

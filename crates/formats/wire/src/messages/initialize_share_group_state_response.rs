@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `InitializeShareGroupStateResponse` versions 0, flexible 0+.
+//! Kafka's `InitializeShareGroupStateResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `InitializeShareGroupStateResponse`, versions 0.
+/// The `InitializeShareGroupStateResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct InitializeShareGroupStateResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub results: Vec<InitializeStateResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -49,14 +49,14 @@ impl Decode for InitializeShareGroupStateResponse {
     }
 }
 
-/// `InitializeStateResult`, versions 0.
+/// The `InitializeStateResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct InitializeStateResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -79,16 +79,16 @@ impl Decode for InitializeStateResult {
     }
 }
 
-/// `PartitionResult`, versions 0.
+/// The `PartitionResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

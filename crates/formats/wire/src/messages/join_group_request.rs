@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `JoinGroupRequest` versions 0-9, flexible 6+.
+//! Kafka's `JoinGroupRequest` schema. Versions: 0-9. Flexible versions: 6+.
 
 use bytes::Bytes;
 
@@ -8,26 +8,26 @@ use crate::{
     VersionRange,
 };
 
-/// `JoinGroupRequest`, versions 0-9.
+/// The `JoinGroupRequest` structure of Kafka's protocol, in schema versions 0-9.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupRequest {
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub group_id: Str,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub session_timeout_ms: i32,
-    /// Versions 1-9, default -1.
+    /// This field is encoded in schema versions 1-9, defaults to -1.
     pub rebalance_timeout_ms: i32,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub member_id: Str,
-    /// Versions 5-9, nullable 5-9, default null.
+    /// This field is encoded in schema versions 5-9, may be null in versions 5-9, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub protocol_type: Str,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub protocols: Vec<JoinGroupRequestProtocol>,
-    /// Versions 8-9, nullable 8-9, default null.
+    /// This field is encoded in schema versions 8-9, may be null in versions 8-9, defaults to null.
     pub reason: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -115,14 +115,14 @@ impl Decode for JoinGroupRequest {
     }
 }
 
-/// `JoinGroupRequestProtocol`, versions 0-9.
+/// The `JoinGroupRequestProtocol` structure of Kafka's protocol, in schema versions 0-9.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct JoinGroupRequestProtocol {
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub name: Str,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub metadata: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

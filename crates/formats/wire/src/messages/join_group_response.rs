@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `JoinGroupResponse` versions 0-9, flexible 6+.
+//! Kafka's `JoinGroupResponse` schema. Versions: 0-9. Flexible versions: 6+.
 
 use bytes::Bytes;
 use keld_types::ErrorCode;
@@ -9,28 +9,28 @@ use crate::{
     VersionRange,
 };
 
-/// `JoinGroupResponse`, versions 0-9.
+/// The `JoinGroupResponse` structure of Kafka's protocol, in schema versions 0-9.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JoinGroupResponse {
-    /// Versions 2-9.
+    /// This field is encoded in schema versions 2-9.
     pub throttle_time_ms: i32,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub error_code: ErrorCode,
-    /// Versions 0-9, default -1.
+    /// This field is encoded in schema versions 0-9, defaults to -1.
     pub generation_id: i32,
-    /// Versions 7-9, nullable 7-9, default null.
+    /// This field is encoded in schema versions 7-9, may be null in versions 7-9, defaults to null.
     pub protocol_type: Option<Str>,
-    /// Versions 0-9, nullable 7-9.
+    /// This field is encoded in schema versions 0-9, may be null in versions 7-9.
     pub protocol_name: Option<Str>,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub leader: Str,
-    /// Versions 9.
+    /// This field is encoded in schema versions 9.
     pub skip_assignment: bool,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub member_id: Str,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub members: Vec<JoinGroupResponseMember>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -122,16 +122,16 @@ impl Decode for JoinGroupResponse {
     }
 }
 
-/// `JoinGroupResponseMember`, versions 0-9.
+/// The `JoinGroupResponseMember` structure of Kafka's protocol, in schema versions 0-9.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct JoinGroupResponseMember {
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub member_id: Str,
-    /// Versions 5-9, nullable 5-9, default null.
+    /// This field is encoded in schema versions 5-9, may be null in versions 5-9, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 0-9.
+    /// This field is encoded in schema versions 0-9.
     pub metadata: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

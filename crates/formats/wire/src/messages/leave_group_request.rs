@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `LeaveGroupRequest` versions 0-5, flexible 4+.
+//! Kafka's `LeaveGroupRequest` schema. Versions: 0-5. Flexible versions: 4+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `LeaveGroupRequest`, versions 0-5.
+/// The `LeaveGroupRequest` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaveGroupRequest {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub group_id: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub member_id: Str,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub members: Vec<MemberIdentity>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -68,16 +68,16 @@ impl Decode for LeaveGroupRequest {
     }
 }
 
-/// `MemberIdentity`, versions 3-5.
+/// The `MemberIdentity` structure of Kafka's protocol, in schema versions 3-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MemberIdentity {
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub member_id: Str,
-    /// Versions 3-5, nullable 3-5, default null.
+    /// This field is encoded in schema versions 3-5, may be null in versions 3-5, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 5, nullable 5, default null.
+    /// This field is encoded in schema versions 5, may be null in versions 5, defaults to null.
     pub reason: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `LeaveGroupResponse` versions 0-5, flexible 4+.
+//! Kafka's `LeaveGroupResponse` schema. Versions: 0-5. Flexible versions: 4+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `LeaveGroupResponse`, versions 0-5.
+/// The `LeaveGroupResponse` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaveGroupResponse {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub throttle_time_ms: i32,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub error_code: ErrorCode,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub members: Vec<MemberResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -64,16 +64,16 @@ impl Decode for LeaveGroupResponse {
     }
 }
 
-/// `MemberResponse`, versions 3-5.
+/// The `MemberResponse` structure of Kafka's protocol, in schema versions 3-5.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberResponse {
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub member_id: Str,
-    /// Versions 3-5, nullable 3-5.
+    /// This field is encoded in schema versions 3-5, may be null in versions 3-5.
     pub group_instance_id: Option<Str>,
-    /// Versions 3-5.
+    /// This field is encoded in schema versions 3-5.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,16 +1,16 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListConfigResourcesRequest` versions 0-1, flexible 0+.
+//! Kafka's `ListConfigResourcesRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ListConfigResourcesRequest`, versions 0-1.
+/// The `ListConfigResourcesRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListConfigResourcesRequest {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub resource_types: Vec<i8>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListConfigResourcesResponse` versions 0-1, flexible 0+.
+//! Kafka's `ListConfigResourcesResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `ListConfigResourcesResponse`, versions 0-1.
+/// The `ListConfigResourcesResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListConfigResourcesResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub config_resources: Vec<ConfigResource>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -61,14 +61,14 @@ impl Decode for ListConfigResourcesResponse {
     }
 }
 
-/// `ConfigResource`, versions 0-1.
+/// The `ConfigResource` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigResource {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub resource_name: Str,
-    /// Versions 1, default 16.
+    /// This field is encoded in schema versions 1, defaults to 16.
     pub resource_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListGroupsRequest` versions 0-5, flexible 3+.
+//! Kafka's `ListGroupsRequest` schema. Versions: 0-5. Flexible versions: 3+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ListGroupsRequest`, versions 0-5.
+/// The `ListGroupsRequest` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListGroupsRequest {
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub states_filter: Vec<Str>,
-    /// Versions 5.
+    /// This field is encoded in schema versions 5.
     pub types_filter: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

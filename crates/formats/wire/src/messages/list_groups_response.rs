@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListGroupsResponse` versions 0-5, flexible 3+.
+//! Kafka's `ListGroupsResponse` schema. Versions: 0-5. Flexible versions: 3+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `ListGroupsResponse`, versions 0-5.
+/// The `ListGroupsResponse` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListGroupsResponse {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub throttle_time_ms: i32,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub error_code: ErrorCode,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub groups: Vec<ListedGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -56,18 +56,18 @@ impl Decode for ListGroupsResponse {
     }
 }
 
-/// `ListedGroup`, versions 0-5.
+/// The `ListedGroup` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListedGroup {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub group_id: Str,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub protocol_type: Str,
-    /// Versions 4-5.
+    /// This field is encoded in schema versions 4-5.
     pub group_state: Str,
-    /// Versions 5.
+    /// This field is encoded in schema versions 5.
     pub group_type: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

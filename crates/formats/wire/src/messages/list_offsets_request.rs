@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListOffsetsRequest` versions 1-11, flexible 6+.
+//! Kafka's `ListOffsetsRequest` schema. Versions: 1-11. Flexible versions: 6+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ListOffsetsRequest`, versions 1-11.
+/// The `ListOffsetsRequest` structure of Kafka's protocol, in schema versions 1-11.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsRequest {
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub replica_id: i32,
-    /// Versions 2-11.
+    /// This field is encoded in schema versions 2-11.
     pub isolation_level: i8,
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub topics: Vec<ListOffsetsTopic>,
-    /// Versions 10-11.
+    /// This field is encoded in schema versions 10-11.
     pub timeout_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -66,14 +66,14 @@ impl Decode for ListOffsetsRequest {
     }
 }
 
-/// `ListOffsetsTopic`, versions 1-11.
+/// The `ListOffsetsTopic` structure of Kafka's protocol, in schema versions 1-11.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsTopic {
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub name: Str,
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub partitions: Vec<ListOffsetsPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -98,16 +98,16 @@ impl Decode for ListOffsetsTopic {
     }
 }
 
-/// `ListOffsetsPartition`, versions 1-11.
+/// The `ListOffsetsPartition` structure of Kafka's protocol, in schema versions 1-11.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListOffsetsPartition {
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub partition_index: i32,
-    /// Versions 4-11, default -1.
+    /// This field is encoded in schema versions 4-11, defaults to -1.
     pub current_leader_epoch: i32,
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub timestamp: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

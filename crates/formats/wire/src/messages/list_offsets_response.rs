@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListOffsetsResponse` versions 1-11, flexible 6+.
+//! Kafka's `ListOffsetsResponse` schema. Versions: 1-11. Flexible versions: 6+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `ListOffsetsResponse`, versions 1-11.
+/// The `ListOffsetsResponse` structure of Kafka's protocol, in schema versions 1-11.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsResponse {
-    /// Versions 2-11.
+    /// This field is encoded in schema versions 2-11.
     pub throttle_time_ms: i32,
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub topics: Vec<ListOffsetsTopicResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -52,14 +52,14 @@ impl Decode for ListOffsetsResponse {
     }
 }
 
-/// `ListOffsetsTopicResponse`, versions 1-11.
+/// The `ListOffsetsTopicResponse` structure of Kafka's protocol, in schema versions 1-11.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListOffsetsTopicResponse {
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub name: Str,
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub partitions: Vec<ListOffsetsPartitionResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -89,20 +89,20 @@ impl Decode for ListOffsetsTopicResponse {
     }
 }
 
-/// `ListOffsetsPartitionResponse`, versions 1-11.
+/// The `ListOffsetsPartitionResponse` structure of Kafka's protocol, in schema versions 1-11.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListOffsetsPartitionResponse {
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub partition_index: i32,
-    /// Versions 1-11.
+    /// This field is encoded in schema versions 1-11.
     pub error_code: ErrorCode,
-    /// Versions 1-11, default -1.
+    /// This field is encoded in schema versions 1-11, defaults to -1.
     pub timestamp: i64,
-    /// Versions 1-11, default -1.
+    /// This field is encoded in schema versions 1-11, defaults to -1.
     pub offset: i64,
-    /// Versions 4-11, default -1.
+    /// This field is encoded in schema versions 4-11, defaults to -1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListPartitionReassignmentsRequest` versions 0, flexible 0+.
+//! Kafka's `ListPartitionReassignmentsRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ListPartitionReassignmentsRequest`, versions 0.
+/// The `ListPartitionReassignmentsRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListPartitionReassignmentsRequest {
-    /// Versions 0, default 60000.
+    /// This field is encoded in schema versions 0, defaults to 60000.
     pub timeout_ms: i32,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub topics: Option<Vec<ListPartitionReassignmentsTopics>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -68,14 +68,14 @@ impl Decode for ListPartitionReassignmentsRequest {
     }
 }
 
-/// `ListPartitionReassignmentsTopics`, versions 0.
+/// The `ListPartitionReassignmentsTopics` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListPartitionReassignmentsTopics {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_indexes: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

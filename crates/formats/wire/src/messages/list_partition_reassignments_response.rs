@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListPartitionReassignmentsResponse` versions 0, flexible 0+.
+//! Kafka's `ListPartitionReassignmentsResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `ListPartitionReassignmentsResponse`, versions 0.
+/// The `ListPartitionReassignmentsResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListPartitionReassignmentsResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<OngoingTopicReassignment>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -82,14 +82,14 @@ impl Decode for ListPartitionReassignmentsResponse {
     }
 }
 
-/// `OngoingTopicReassignment`, versions 0.
+/// The `OngoingTopicReassignment` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OngoingTopicReassignment {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<OngoingPartitionReassignment>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -112,18 +112,18 @@ impl Decode for OngoingTopicReassignment {
     }
 }
 
-/// `OngoingPartitionReassignment`, versions 0.
+/// The `OngoingPartitionReassignment` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OngoingPartitionReassignment {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub replicas: Vec<i32>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub adding_replicas: Vec<i32>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub removing_replicas: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

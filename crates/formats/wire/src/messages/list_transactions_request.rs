@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListTransactionsRequest` versions 0-2, flexible 0+.
+//! Kafka's `ListTransactionsRequest` schema. Versions: 0-2. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ListTransactionsRequest`, versions 0-2.
+/// The `ListTransactionsRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListTransactionsRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub state_filters: Vec<Str>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub producer_id_filters: Vec<i64>,
-    /// Versions 1-2, default -1.
+    /// This field is encoded in schema versions 1-2, defaults to -1.
     pub duration_filter: i64,
-    /// Versions 2, nullable 2, default null.
+    /// This field is encoded in schema versions 2, may be null in versions 2, defaults to null.
     pub transactional_id_pattern: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

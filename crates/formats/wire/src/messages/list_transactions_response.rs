@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ListTransactionsResponse` versions 0-2, flexible 0+.
+//! Kafka's `ListTransactionsResponse` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `ListTransactionsResponse`, versions 0-2.
+/// The `ListTransactionsResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ListTransactionsResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub throttle_time_ms: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub unknown_state_filters: Vec<Str>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub transaction_states: Vec<TransactionState>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -70,16 +70,16 @@ impl Decode for ListTransactionsResponse {
     }
 }
 
-/// `TransactionState`, versions 0-2.
+/// The `TransactionState` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TransactionState {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub transactional_id: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub producer_id: i64,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub transaction_state: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `MetadataRequest` versions 0-13, flexible 9+.
+//! Kafka's `MetadataRequest` schema. Versions: 0-13. Flexible versions: 9+.
 
 use keld_types::Uuid;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `MetadataRequest`, versions 0-13.
+/// The `MetadataRequest` structure of Kafka's protocol, in schema versions 0-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataRequest {
-    /// Versions 0-13, nullable 1-13.
+    /// This field is encoded in schema versions 0-13, may be null in versions 1-13.
     pub topics: Option<Vec<MetadataRequestTopic>>,
-    /// Versions 4-13, default true.
+    /// This field is encoded in schema versions 4-13, defaults to true.
     pub allow_auto_topic_creation: bool,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub include_cluster_authorized_operations: bool,
-    /// Versions 8-13.
+    /// This field is encoded in schema versions 8-13.
     pub include_topic_authorized_operations: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -109,14 +109,14 @@ impl Decode for MetadataRequest {
     }
 }
 
-/// `MetadataRequestTopic`, versions 0-13.
+/// The `MetadataRequestTopic` structure of Kafka's protocol, in schema versions 0-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataRequestTopic {
-    /// Versions 10-13.
+    /// This field is encoded in schema versions 10-13.
     pub topic_id: Uuid,
-    /// Versions 0-13, nullable 10-13.
+    /// This field is encoded in schema versions 0-13, may be null in versions 10-13.
     pub name: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

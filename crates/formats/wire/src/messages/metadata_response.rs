@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `MetadataResponse` versions 0-13, flexible 9+.
+//! Kafka's `MetadataResponse` schema. Versions: 0-13. Flexible versions: 9+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `MetadataResponse`, versions 0-13.
+/// The `MetadataResponse` structure of Kafka's protocol, in schema versions 0-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponse {
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub throttle_time_ms: i32,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub brokers: Vec<MetadataResponseBroker>,
-    /// Versions 2-13, nullable 2-13, default null.
+    /// This field is encoded in schema versions 2-13, may be null in versions 2-13, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 1-13, default -1.
+    /// This field is encoded in schema versions 1-13, defaults to -1.
     pub controller_id: i32,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub topics: Vec<MetadataResponseTopic>,
-    /// Versions 8-10, default -2147483648.
+    /// This field is encoded in schema versions 8-10, defaults to -2147483648.
     pub cluster_authorized_operations: i32,
-    /// Versions 13.
+    /// This field is encoded in schema versions 13.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -118,18 +118,18 @@ impl Decode for MetadataResponse {
     }
 }
 
-/// `MetadataResponseBroker`, versions 0-13.
+/// The `MetadataResponseBroker` structure of Kafka's protocol, in schema versions 0-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct MetadataResponseBroker {
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub node_id: i32,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub host: Str,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub port: i32,
-    /// Versions 1-13, nullable 1-13, default null.
+    /// This field is encoded in schema versions 1-13, may be null in versions 1-13, defaults to null.
     pub rack: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -164,22 +164,22 @@ impl Decode for MetadataResponseBroker {
     }
 }
 
-/// `MetadataResponseTopic`, versions 0-13.
+/// The `MetadataResponseTopic` structure of Kafka's protocol, in schema versions 0-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponseTopic {
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub error_code: ErrorCode,
-    /// Versions 0-13, nullable 12-13.
+    /// This field is encoded in schema versions 0-13, may be null in versions 12-13.
     pub name: Option<Str>,
-    /// Versions 10-13.
+    /// This field is encoded in schema versions 10-13.
     pub topic_id: Uuid,
-    /// Versions 1-13.
+    /// This field is encoded in schema versions 1-13.
     pub is_internal: bool,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub partitions: Vec<MetadataResponsePartition>,
-    /// Versions 8-13, default -2147483648.
+    /// This field is encoded in schema versions 8-13, defaults to -2147483648.
     pub topic_authorized_operations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -243,24 +243,24 @@ impl Decode for MetadataResponseTopic {
     }
 }
 
-/// `MetadataResponsePartition`, versions 0-13.
+/// The `MetadataResponsePartition` structure of Kafka's protocol, in schema versions 0-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataResponsePartition {
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub error_code: ErrorCode,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub partition_index: i32,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub leader_id: i32,
-    /// Versions 7-13, default -1.
+    /// This field is encoded in schema versions 7-13, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub replica_nodes: Vec<i32>,
-    /// Versions 0-13.
+    /// This field is encoded in schema versions 0-13.
     pub isr_nodes: Vec<i32>,
-    /// Versions 5-13.
+    /// This field is encoded in schema versions 5-13.
     pub offline_replicas: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

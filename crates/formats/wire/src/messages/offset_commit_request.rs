@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetCommitRequest` versions 2-10, flexible 8+.
+//! Kafka's `OffsetCommitRequest` schema. Versions: 2-10. Flexible versions: 8+.
 
 use keld_types::Uuid;
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `OffsetCommitRequest`, versions 2-10.
+/// The `OffsetCommitRequest` structure of Kafka's protocol, in schema versions 2-10.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommitRequest {
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub group_id: Str,
-    /// Versions 2-10, default -1.
+    /// This field is encoded in schema versions 2-10, defaults to -1.
     pub generation_id_or_member_epoch: i32,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub member_id: Str,
-    /// Versions 7-10, nullable 7-10, default null.
+    /// This field is encoded in schema versions 7-10, may be null in versions 7-10, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 2-4, default -1.
+    /// This field is encoded in schema versions 2-4, defaults to -1.
     pub retention_time_ms: i64,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub topics: Vec<OffsetCommitRequestTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -99,16 +99,16 @@ impl Decode for OffsetCommitRequest {
     }
 }
 
-/// `OffsetCommitRequestTopic`, versions 2-10.
+/// The `OffsetCommitRequestTopic` structure of Kafka's protocol, in schema versions 2-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitRequestTopic {
-    /// Versions 2-9.
+    /// This field is encoded in schema versions 2-9.
     pub name: Str,
-    /// Versions 10.
+    /// This field is encoded in schema versions 10.
     pub topic_id: Uuid,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub partitions: Vec<OffsetCommitRequestPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -148,18 +148,18 @@ impl Decode for OffsetCommitRequestTopic {
     }
 }
 
-/// `OffsetCommitRequestPartition`, versions 2-10.
+/// The `OffsetCommitRequestPartition` structure of Kafka's protocol, in schema versions 2-10.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetCommitRequestPartition {
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub partition_index: i32,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub committed_offset: i64,
-    /// Versions 6-10, default -1.
+    /// This field is encoded in schema versions 6-10, defaults to -1.
     pub committed_leader_epoch: i32,
-    /// Versions 2-10, nullable 2-10.
+    /// This field is encoded in schema versions 2-10, may be null in versions 2-10.
     pub committed_metadata: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetCommitResponse` versions 2-10, flexible 8+.
+//! Kafka's `OffsetCommitResponse` schema. Versions: 2-10. Flexible versions: 8+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `OffsetCommitResponse`, versions 2-10.
+/// The `OffsetCommitResponse` structure of Kafka's protocol, in schema versions 2-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitResponse {
-    /// Versions 3-10.
+    /// This field is encoded in schema versions 3-10.
     pub throttle_time_ms: i32,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub topics: Vec<OffsetCommitResponseTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -52,16 +52,16 @@ impl Decode for OffsetCommitResponse {
     }
 }
 
-/// `OffsetCommitResponseTopic`, versions 2-10.
+/// The `OffsetCommitResponseTopic` structure of Kafka's protocol, in schema versions 2-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitResponseTopic {
-    /// Versions 2-9.
+    /// This field is encoded in schema versions 2-9.
     pub name: Str,
-    /// Versions 10.
+    /// This field is encoded in schema versions 10.
     pub topic_id: Uuid,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub partitions: Vec<OffsetCommitResponsePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -101,14 +101,14 @@ impl Decode for OffsetCommitResponseTopic {
     }
 }
 
-/// `OffsetCommitResponsePartition`, versions 2-10.
+/// The `OffsetCommitResponsePartition` structure of Kafka's protocol, in schema versions 2-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetCommitResponsePartition {
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub partition_index: i32,
-    /// Versions 2-10.
+    /// This field is encoded in schema versions 2-10.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

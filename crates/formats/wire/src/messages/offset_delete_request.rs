@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetDeleteRequest` versions 0, flexible none.
+//! Kafka's `OffsetDeleteRequest` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `OffsetDeleteRequest`, versions 0.
+/// The `OffsetDeleteRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<OffsetDeleteRequestTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -46,14 +46,14 @@ impl Decode for OffsetDeleteRequest {
     }
 }
 
-/// `OffsetDeleteRequestTopic`, versions 0.
+/// The `OffsetDeleteRequestTopic` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteRequestTopic {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<OffsetDeleteRequestPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -76,12 +76,12 @@ impl Decode for OffsetDeleteRequestTopic {
     }
 }
 
-/// `OffsetDeleteRequestPartition`, versions 0.
+/// The `OffsetDeleteRequestPartition` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetDeleteRequestPartition {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition_index: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetFetchRequest` versions 1-10, flexible 6+.
+//! Kafka's `OffsetFetchRequest` schema. Versions: 1-10. Flexible versions: 6+.
 
 use keld_types::Uuid;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `OffsetFetchRequest`, versions 1-10.
+/// The `OffsetFetchRequest` structure of Kafka's protocol, in schema versions 1-10.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchRequest {
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub group_id: Str,
-    /// Versions 1-7, nullable 2-7.
+    /// This field is encoded in schema versions 1-7, may be null in versions 2-7.
     pub topics: Option<Vec<OffsetFetchRequestTopic>>,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub groups: Vec<OffsetFetchRequestGroup>,
-    /// Versions 7-10.
+    /// This field is encoded in schema versions 7-10.
     pub require_stable: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -113,14 +113,14 @@ impl Decode for OffsetFetchRequest {
     }
 }
 
-/// `OffsetFetchRequestTopic`, versions 1-7.
+/// The `OffsetFetchRequestTopic` structure of Kafka's protocol, in schema versions 1-7.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchRequestTopic {
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub name: Str,
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub partition_indexes: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -146,18 +146,18 @@ impl Decode for OffsetFetchRequestTopic {
     }
 }
 
-/// `OffsetFetchRequestGroup`, versions 8-10.
+/// The `OffsetFetchRequestGroup` structure of Kafka's protocol, in schema versions 8-10.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchRequestGroup {
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub group_id: Str,
-    /// Versions 9-10, nullable 9-10, default null.
+    /// This field is encoded in schema versions 9-10, may be null in versions 9-10, defaults to null.
     pub member_id: Option<Str>,
-    /// Versions 9-10, default -1.
+    /// This field is encoded in schema versions 9-10, defaults to -1.
     pub member_epoch: i32,
-    /// Versions 8-10, nullable 8-10.
+    /// This field is encoded in schema versions 8-10, may be null in versions 8-10.
     pub topics: Option<Vec<OffsetFetchRequestTopics>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -215,16 +215,16 @@ impl Decode for OffsetFetchRequestGroup {
     }
 }
 
-/// `OffsetFetchRequestTopics`, versions 8-10.
+/// The `OffsetFetchRequestTopics` structure of Kafka's protocol, in schema versions 8-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchRequestTopics {
-    /// Versions 8-9.
+    /// This field is encoded in schema versions 8-9.
     pub name: Str,
-    /// Versions 10.
+    /// This field is encoded in schema versions 10.
     pub topic_id: Uuid,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub partition_indexes: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

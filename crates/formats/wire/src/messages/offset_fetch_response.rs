@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetFetchResponse` versions 1-10, flexible 6+.
+//! Kafka's `OffsetFetchResponse` schema. Versions: 1-10. Flexible versions: 6+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `OffsetFetchResponse`, versions 1-10.
+/// The `OffsetFetchResponse` structure of Kafka's protocol, in schema versions 1-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponse {
-    /// Versions 3-10.
+    /// This field is encoded in schema versions 3-10.
     pub throttle_time_ms: i32,
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub topics: Vec<OffsetFetchResponseTopic>,
-    /// Versions 2-7.
+    /// This field is encoded in schema versions 2-7.
     pub error_code: ErrorCode,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub groups: Vec<OffsetFetchResponseGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -82,14 +82,14 @@ impl Decode for OffsetFetchResponse {
     }
 }
 
-/// `OffsetFetchResponseTopic`, versions 1-7.
+/// The `OffsetFetchResponseTopic` structure of Kafka's protocol, in schema versions 1-7.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponseTopic {
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub name: Str,
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub partitions: Vec<OffsetFetchResponsePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -119,20 +119,20 @@ impl Decode for OffsetFetchResponseTopic {
     }
 }
 
-/// `OffsetFetchResponsePartition`, versions 1-7.
+/// The `OffsetFetchResponsePartition` structure of Kafka's protocol, in schema versions 1-7.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchResponsePartition {
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub partition_index: i32,
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub committed_offset: i64,
-    /// Versions 5-7, default -1.
+    /// This field is encoded in schema versions 5-7, defaults to -1.
     pub committed_leader_epoch: i32,
-    /// Versions 1-7, nullable 1-7.
+    /// This field is encoded in schema versions 1-7, may be null in versions 1-7.
     pub metadata: Option<Str>,
-    /// Versions 1-7.
+    /// This field is encoded in schema versions 1-7.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -192,16 +192,16 @@ impl Decode for OffsetFetchResponsePartition {
     }
 }
 
-/// `OffsetFetchResponseGroup`, versions 8-10.
+/// The `OffsetFetchResponseGroup` structure of Kafka's protocol, in schema versions 8-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponseGroup {
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub group_id: Str,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub topics: Vec<OffsetFetchResponseTopics>,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -226,16 +226,16 @@ impl Decode for OffsetFetchResponseGroup {
     }
 }
 
-/// `OffsetFetchResponseTopics`, versions 8-10.
+/// The `OffsetFetchResponseTopics` structure of Kafka's protocol, in schema versions 8-10.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetFetchResponseTopics {
-    /// Versions 8-9.
+    /// This field is encoded in schema versions 8-9.
     pub name: Str,
-    /// Versions 10.
+    /// This field is encoded in schema versions 10.
     pub topic_id: Uuid,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub partitions: Vec<OffsetFetchResponsePartitions>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -268,20 +268,20 @@ impl Decode for OffsetFetchResponseTopics {
     }
 }
 
-/// `OffsetFetchResponsePartitions`, versions 8-10.
+/// The `OffsetFetchResponsePartitions` structure of Kafka's protocol, in schema versions 8-10.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetFetchResponsePartitions {
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub partition_index: i32,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub committed_offset: i64,
-    /// Versions 8-10, default -1.
+    /// This field is encoded in schema versions 8-10, defaults to -1.
     pub committed_leader_epoch: i32,
-    /// Versions 8-10, nullable 8-10.
+    /// This field is encoded in schema versions 8-10, may be null in versions 8-10.
     pub metadata: Option<Str>,
-    /// Versions 8-10.
+    /// This field is encoded in schema versions 8-10.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetForLeaderEpochRequest` versions 2-4, flexible 4+.
+//! Kafka's `OffsetForLeaderEpochRequest` schema. Versions: 2-4. Flexible versions: 4+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `OffsetForLeaderEpochRequest`, versions 2-4.
+/// The `OffsetForLeaderEpochRequest` structure of Kafka's protocol, in schema versions 2-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetForLeaderEpochRequest {
-    /// Versions 3-4, default -2.
+    /// This field is encoded in schema versions 3-4, defaults to -2.
     pub replica_id: i32,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub topics: Vec<OffsetForLeaderTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -61,14 +61,14 @@ impl Decode for OffsetForLeaderEpochRequest {
     }
 }
 
-/// `OffsetForLeaderTopic`, versions 2-4.
+/// The `OffsetForLeaderTopic` structure of Kafka's protocol, in schema versions 2-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetForLeaderTopic {
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub topic: Str,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub partitions: Vec<OffsetForLeaderPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -93,16 +93,16 @@ impl Decode for OffsetForLeaderTopic {
     }
 }
 
-/// `OffsetForLeaderPartition`, versions 2-4.
+/// The `OffsetForLeaderPartition` structure of Kafka's protocol, in schema versions 2-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OffsetForLeaderPartition {
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub partition: i32,
-    /// Versions 2-4, default -1.
+    /// This field is encoded in schema versions 2-4, defaults to -1.
     pub current_leader_epoch: i32,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

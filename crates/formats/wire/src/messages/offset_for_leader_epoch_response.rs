@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `OffsetForLeaderEpochResponse` versions 2-4, flexible 4+.
+//! Kafka's `OffsetForLeaderEpochResponse` schema. Versions: 2-4. Flexible versions: 4+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `OffsetForLeaderEpochResponse`, versions 2-4.
+/// The `OffsetForLeaderEpochResponse` structure of Kafka's protocol, in schema versions 2-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetForLeaderEpochResponse {
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub throttle_time_ms: i32,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub topics: Vec<OffsetForLeaderTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -55,14 +55,14 @@ impl Decode for OffsetForLeaderEpochResponse {
     }
 }
 
-/// `OffsetForLeaderTopicResult`, versions 2-4.
+/// The `OffsetForLeaderTopicResult` structure of Kafka's protocol, in schema versions 2-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct OffsetForLeaderTopicResult {
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub topic: Str,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub partitions: Vec<EpochEndOffset>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -96,18 +96,18 @@ impl Decode for OffsetForLeaderTopicResult {
     }
 }
 
-/// `EpochEndOffset`, versions 2-4.
+/// The `EpochEndOffset` structure of Kafka's protocol, in schema versions 2-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EpochEndOffset {
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub error_code: ErrorCode,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub partition: i32,
-    /// Versions 2-4, default -1.
+    /// This field is encoded in schema versions 2-4, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 2-4, default -1.
+    /// This field is encoded in schema versions 2-4, defaults to -1.
     pub end_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

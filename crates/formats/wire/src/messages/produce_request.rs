@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ProduceRequest` versions 3-13, flexible 9+.
+//! Kafka's `ProduceRequest` schema. Versions: 3-13. Flexible versions: 9+.
 
 use keld_types::Uuid;
 
@@ -8,18 +8,18 @@ use crate::{
     TaggedFields, VersionRange,
 };
 
-/// `ProduceRequest`, versions 3-13.
+/// The `ProduceRequest` structure of Kafka's protocol, in schema versions 3-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ProduceRequest {
-    /// Versions 3-13, nullable 3-13, default null.
+    /// This field is encoded in schema versions 3-13, may be null in versions 3-13, defaults to null.
     pub transactional_id: Option<Str>,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub acks: i16,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub timeout_ms: i32,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub topic_data: Vec<TopicProduceData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -67,16 +67,16 @@ impl Decode for ProduceRequest {
     }
 }
 
-/// `TopicProduceData`, versions 3-13.
+/// The `TopicProduceData` structure of Kafka's protocol, in schema versions 3-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicProduceData {
-    /// Versions 3-12.
+    /// This field is encoded in schema versions 3-12.
     pub name: Str,
-    /// Versions 13.
+    /// This field is encoded in schema versions 13.
     pub topic_id: Uuid,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub partition_data: Vec<PartitionProduceData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -111,14 +111,14 @@ impl Decode for TopicProduceData {
     }
 }
 
-/// `PartitionProduceData`, versions 3-13.
+/// The `PartitionProduceData` structure of Kafka's protocol, in schema versions 3-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionProduceData {
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub index: i32,
-    /// Versions 3-13, nullable 3-13.
+    /// This field is encoded in schema versions 3-13, may be null in versions 3-13.
     pub records: Option<Records>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ProduceResponse` versions 3-13, flexible 9+.
+//! Kafka's `ProduceResponse` schema. Versions: 3-13. Flexible versions: 9+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `ProduceResponse`, versions 3-13.
+/// The `ProduceResponse` structure of Kafka's protocol, in schema versions 3-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ProduceResponse {
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub responses: Vec<TopicProduceResponse>,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub throttle_time_ms: i32,
-    /// Versions 10-13, tag 0.
+    /// This field is encoded in schema versions 10-13, has the tag 0.
     pub node_endpoints: Vec<NodeEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -93,16 +93,16 @@ impl Decode for ProduceResponse {
     }
 }
 
-/// `TopicProduceResponse`, versions 3-13.
+/// The `TopicProduceResponse` structure of Kafka's protocol, in schema versions 3-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicProduceResponse {
-    /// Versions 3-12.
+    /// This field is encoded in schema versions 3-12.
     pub name: Str,
-    /// Versions 13.
+    /// This field is encoded in schema versions 13.
     pub topic_id: Uuid,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub partition_responses: Vec<PartitionProduceResponse>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -146,26 +146,26 @@ impl Decode for TopicProduceResponse {
     }
 }
 
-/// `PartitionProduceResponse`, versions 3-13.
+/// The `PartitionProduceResponse` structure of Kafka's protocol, in schema versions 3-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionProduceResponse {
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub index: i32,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub error_code: ErrorCode,
-    /// Versions 3-13.
+    /// This field is encoded in schema versions 3-13.
     pub base_offset: i64,
-    /// Versions 3-13, default -1.
+    /// This field is encoded in schema versions 3-13, defaults to -1.
     pub log_append_time_ms: i64,
-    /// Versions 5-13, default -1.
+    /// This field is encoded in schema versions 5-13, defaults to -1.
     pub log_start_offset: i64,
-    /// Versions 8-13.
+    /// This field is encoded in schema versions 8-13.
     pub record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// Versions 8-13, nullable 8-13, default null.
+    /// This field is encoded in schema versions 8-13, may be null in versions 8-13, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 10-13, tag 0.
+    /// This field is encoded in schema versions 10-13, has the tag 0.
     pub current_leader: LeaderIdAndEpoch,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -280,14 +280,14 @@ impl Decode for PartitionProduceResponse {
     }
 }
 
-/// `BatchIndexAndErrorMessage`, versions 8-13.
+/// The `BatchIndexAndErrorMessage` structure of Kafka's protocol, in schema versions 8-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct BatchIndexAndErrorMessage {
-    /// Versions 8-13.
+    /// This field is encoded in schema versions 8-13.
     pub batch_index: i32,
-    /// Versions 8-13, nullable 8-13, default null.
+    /// This field is encoded in schema versions 8-13, may be null in versions 8-13, defaults to null.
     pub batch_index_error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -326,14 +326,14 @@ impl Decode for BatchIndexAndErrorMessage {
     }
 }
 
-/// `LeaderIdAndEpoch`, versions 10-13.
+/// The `LeaderIdAndEpoch` structure of Kafka's protocol, in schema versions 10-13.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeaderIdAndEpoch {
-    /// Versions 10-13, default -1.
+    /// This field is encoded in schema versions 10-13, defaults to -1.
     pub leader_id: i32,
-    /// Versions 10-13, default -1.
+    /// This field is encoded in schema versions 10-13, defaults to -1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -362,18 +362,18 @@ impl Decode for LeaderIdAndEpoch {
     }
 }
 
-/// `NodeEndpoint`, versions 10-13.
+/// The `NodeEndpoint` structure of Kafka's protocol, in schema versions 10-13.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// Versions 10-13.
+    /// This field is encoded in schema versions 10-13.
     pub node_id: i32,
-    /// Versions 10-13.
+    /// This field is encoded in schema versions 10-13.
     pub host: Str,
-    /// Versions 10-13.
+    /// This field is encoded in schema versions 10-13.
     pub port: i32,
-    /// Versions 10-13, nullable 10-13, default null.
+    /// This field is encoded in schema versions 10-13, may be null in versions 10-13, defaults to null.
     pub rack: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

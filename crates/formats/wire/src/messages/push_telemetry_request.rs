@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `PushTelemetryRequest` versions 0, flexible 0+.
+//! Kafka's `PushTelemetryRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 use keld_types::Uuid;
@@ -8,20 +8,20 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `PushTelemetryRequest`, versions 0.
+/// The `PushTelemetryRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PushTelemetryRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub client_instance_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subscription_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub terminating: bool,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub compression_type: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub metrics: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

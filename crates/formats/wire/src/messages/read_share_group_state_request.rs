@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ReadShareGroupStateRequest` versions 0, flexible 0+.
+//! Kafka's `ReadShareGroupStateRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `ReadShareGroupStateRequest`, versions 0.
+/// The `ReadShareGroupStateRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadShareGroupStateRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topics: Vec<ReadStateData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -48,14 +48,14 @@ impl Decode for ReadShareGroupStateRequest {
     }
 }
 
-/// `ReadStateData`, versions 0.
+/// The `ReadStateData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadStateData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -78,14 +78,14 @@ impl Decode for ReadStateData {
     }
 }
 
-/// `PartitionData`, versions 0.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

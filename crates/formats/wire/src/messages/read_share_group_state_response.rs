@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ReadShareGroupStateResponse` versions 0, flexible 0+.
+//! Kafka's `ReadShareGroupStateResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `ReadShareGroupStateResponse`, versions 0.
+/// The `ReadShareGroupStateResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadShareGroupStateResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub results: Vec<ReadStateResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -44,14 +44,14 @@ impl Decode for ReadShareGroupStateResponse {
     }
 }
 
-/// `ReadStateResult`, versions 0.
+/// The `ReadStateResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadStateResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partitions: Vec<PartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -74,22 +74,22 @@ impl Decode for ReadStateResult {
     }
 }
 
-/// `PartitionResult`, versions 0.
+/// The `PartitionResult` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionResult {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub start_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub state_batches: Vec<StateBatch>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -125,18 +125,18 @@ impl Decode for PartitionResult {
     }
 }
 
-/// `StateBatch`, versions 0.
+/// The `StateBatch` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StateBatch {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub first_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub last_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub delivery_state: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub delivery_count: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

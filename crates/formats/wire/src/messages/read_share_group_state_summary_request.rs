@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ReadShareGroupStateSummaryRequest` versions 0-1, flexible 0+.
+//! Kafka's `ReadShareGroupStateSummaryRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `ReadShareGroupStateSummaryRequest`, versions 0-1.
+/// The `ReadShareGroupStateSummaryRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadShareGroupStateSummaryRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<ReadStateSummaryData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,14 +53,14 @@ impl Decode for ReadShareGroupStateSummaryRequest {
     }
 }
 
-/// `ReadStateSummaryData`, versions 0-1.
+/// The `ReadStateSummaryData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadStateSummaryData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -83,14 +83,14 @@ impl Decode for ReadStateSummaryData {
     }
 }
 
-/// `PartitionData`, versions 0-1.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

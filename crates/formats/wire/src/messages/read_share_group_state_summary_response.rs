@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ReadShareGroupStateSummaryResponse` versions 0-1, flexible 0+.
+//! Kafka's `ReadShareGroupStateSummaryResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `ReadShareGroupStateSummaryResponse`, versions 0-1.
+/// The `ReadShareGroupStateSummaryResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadShareGroupStateSummaryResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub results: Vec<ReadStateSummaryResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -49,14 +49,14 @@ impl Decode for ReadShareGroupStateSummaryResponse {
     }
 }
 
-/// `ReadStateSummaryResult`, versions 0-1.
+/// The `ReadStateSummaryResult` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ReadStateSummaryResult {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -79,24 +79,24 @@ impl Decode for ReadStateSummaryResult {
     }
 }
 
-/// `PartitionResult`, versions 0-1.
+/// The `PartitionResult` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionResult {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub state_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub start_offset: i64,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub delivery_complete_count: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoveRaftVoterRequest` versions 0, flexible 0+.
+//! Kafka's `RemoveRaftVoterRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `RemoveRaftVoterRequest`, versions 0.
+/// The `RemoveRaftVoterRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RemoveRaftVoterRequest {
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub cluster_id: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_directory_id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

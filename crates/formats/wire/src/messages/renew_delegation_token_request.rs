@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RenewDelegationTokenRequest` versions 1-2, flexible 2+.
+//! Kafka's `RenewDelegationTokenRequest` schema. Versions: 1-2. Flexible versions: 2+.
 
 use bytes::Bytes;
 
@@ -7,14 +7,14 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `RenewDelegationTokenRequest`, versions 1-2.
+/// The `RenewDelegationTokenRequest` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RenewDelegationTokenRequest {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub hmac: Bytes,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub renew_period_ms: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RenewDelegationTokenResponse` versions 1-2, flexible 2+.
+//! Kafka's `RenewDelegationTokenResponse` schema. Versions: 1-2. Flexible versions: 2+.
 
 use keld_types::ErrorCode;
 
@@ -7,16 +7,16 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `RenewDelegationTokenResponse`, versions 1-2.
+/// The `RenewDelegationTokenResponse` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RenewDelegationTokenResponse {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub error_code: ErrorCode,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub expiry_timestamp_ms: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub throttle_time_ms: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

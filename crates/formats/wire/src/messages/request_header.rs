@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RequestHeader` versions 1-2, flexible 2+.
+//! Kafka's `RequestHeader` schema. Versions: 1-2. Flexible versions: 2+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `RequestHeader`, versions 1-2.
+/// The `RequestHeader` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestHeader {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub request_api_key: i16,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub request_api_version: i16,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub correlation_id: i32,
-    /// Versions 1-2, nullable 1-2.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2.
     pub client_id: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,16 +1,16 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ResponseHeader` versions 0-1, flexible 1+.
+//! Kafka's `ResponseHeader` schema. Versions: 0-1. Flexible versions: 1+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ResponseHeader`, versions 0-1.
+/// The `ResponseHeader` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ResponseHeader {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub correlation_id: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SaslAuthenticateRequest` versions 0-2, flexible 2+.
+//! Kafka's `SaslAuthenticateRequest` schema. Versions: 0-2. Flexible versions: 2+.
 
 use bytes::Bytes;
 
@@ -7,12 +7,12 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `SaslAuthenticateRequest`, versions 0-2.
+/// The `SaslAuthenticateRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SaslAuthenticateRequest {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub auth_bytes: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SaslAuthenticateResponse` versions 0-2, flexible 2+.
+//! Kafka's `SaslAuthenticateResponse` schema. Versions: 0-2. Flexible versions: 2+.
 
 use bytes::Bytes;
 use keld_types::ErrorCode;
@@ -9,18 +9,18 @@ use crate::{
     VersionRange,
 };
 
-/// `SaslAuthenticateResponse`, versions 0-2.
+/// The `SaslAuthenticateResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SaslAuthenticateResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2, nullable 0-2.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2.
     pub error_message: Option<Str>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub auth_bytes: Bytes,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub session_lifetime_ms: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SaslHandshakeRequest` versions 0-1, flexible none.
+//! Kafka's `SaslHandshakeRequest` schema. Versions: 0-1. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `SaslHandshakeRequest`, versions 0-1.
+/// The `SaslHandshakeRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SaslHandshakeRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub mechanism: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SaslHandshakeResponse` versions 0-1, flexible none.
+//! Kafka's `SaslHandshakeResponse` schema. Versions: 0-1. Flexible versions: none.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `SaslHandshakeResponse`, versions 0-1.
+/// The `SaslHandshakeResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SaslHandshakeResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub mechanisms: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

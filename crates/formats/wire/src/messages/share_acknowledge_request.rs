@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareAcknowledgeRequest` versions 1-2, flexible 0+.
+//! Kafka's `ShareAcknowledgeRequest` schema. Versions: 1-2. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,20 +8,20 @@ use crate::{
     VersionRange,
 };
 
-/// `ShareAcknowledgeRequest`, versions 1-2.
+/// The `ShareAcknowledgeRequest` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShareAcknowledgeRequest {
-    /// Versions 1-2, nullable 1-2, default null.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2, defaults to null.
     pub group_id: Option<Str>,
-    /// Versions 1-2, nullable 1-2.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2.
     pub member_id: Option<Str>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub share_session_epoch: i32,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub is_renew_ack: bool,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topics: Vec<AcknowledgeTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -82,14 +82,14 @@ impl Decode for ShareAcknowledgeRequest {
     }
 }
 
-/// `AcknowledgeTopic`, versions 1-2.
+/// The `AcknowledgeTopic` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AcknowledgeTopic {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topic_id: Uuid,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<AcknowledgePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -112,14 +112,14 @@ impl Decode for AcknowledgeTopic {
     }
 }
 
-/// `AcknowledgePartition`, versions 1-2.
+/// The `AcknowledgePartition` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AcknowledgePartition {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partition_index: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub acknowledgement_batches: Vec<AcknowledgementBatch>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -151,16 +151,16 @@ impl Decode for AcknowledgePartition {
     }
 }
 
-/// `AcknowledgementBatch`, versions 1-2.
+/// The `AcknowledgementBatch` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AcknowledgementBatch {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub first_offset: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub last_offset: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub acknowledge_types: Vec<i8>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareAcknowledgeResponse` versions 1-2, flexible 0+.
+//! Kafka's `ShareAcknowledgeResponse` schema. Versions: 1-2. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `ShareAcknowledgeResponse`, versions 1-2.
+/// The `ShareAcknowledgeResponse` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareAcknowledgeResponse {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub throttle_time_ms: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub error_code: ErrorCode,
-    /// Versions 1-2, nullable 1-2, default null.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub acquisition_lock_timeout_ms: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub responses: Vec<ShareAcknowledgeTopicResponse>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub node_endpoints: Vec<NodeEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -79,14 +79,14 @@ impl Decode for ShareAcknowledgeResponse {
     }
 }
 
-/// `ShareAcknowledgeTopicResponse`, versions 1-2.
+/// The `ShareAcknowledgeTopicResponse` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareAcknowledgeTopicResponse {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topic_id: Uuid,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -114,18 +114,18 @@ impl Decode for ShareAcknowledgeTopicResponse {
     }
 }
 
-/// `PartitionData`, versions 1-2.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partition_index: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub error_code: ErrorCode,
-    /// Versions 1-2, nullable 1-2, default null.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub current_leader: LeaderIdAndEpoch,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -152,14 +152,14 @@ impl Decode for PartitionData {
     }
 }
 
-/// `LeaderIdAndEpoch`, versions 1-2.
+/// The `LeaderIdAndEpoch` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaderIdAndEpoch {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub leader_id: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub leader_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -182,18 +182,18 @@ impl Decode for LeaderIdAndEpoch {
     }
 }
 
-/// `NodeEndpoint`, versions 1-2.
+/// The `NodeEndpoint` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub node_id: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub host: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub port: i32,
-    /// Versions 1-2, nullable 1-2, default null.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2, defaults to null.
     pub rack: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

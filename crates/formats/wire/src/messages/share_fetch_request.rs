@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareFetchRequest` versions 1-2, flexible 0+.
+//! Kafka's `ShareFetchRequest` schema. Versions: 1-2. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,34 +8,34 @@ use crate::{
     VersionRange,
 };
 
-/// `ShareFetchRequest`, versions 1-2.
+/// The `ShareFetchRequest` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShareFetchRequest {
-    /// Versions 1-2, nullable 1-2, default null.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2, defaults to null.
     pub group_id: Option<Str>,
-    /// Versions 1-2, nullable 1-2.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2.
     pub member_id: Option<Str>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub share_session_epoch: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub max_wait_ms: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub min_bytes: i32,
-    /// Versions 1-2, default 0x7fffffff.
+    /// This field is encoded in schema versions 1-2, defaults to 0x7fffffff.
     pub max_bytes: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub max_records: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub batch_size: i32,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub share_acquire_mode: i8,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub is_renew_ack: bool,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topics: Vec<FetchTopic>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub forgotten_topics_data: Vec<ForgottenTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -123,14 +123,14 @@ impl Decode for ShareFetchRequest {
     }
 }
 
-/// `FetchTopic`, versions 1-2.
+/// The `FetchTopic` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchTopic {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topic_id: Uuid,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<FetchPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -153,14 +153,14 @@ impl Decode for FetchTopic {
     }
 }
 
-/// `FetchPartition`, versions 1-2.
+/// The `FetchPartition` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct FetchPartition {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partition_index: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub acknowledgement_batches: Vec<AcknowledgementBatch>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -192,16 +192,16 @@ impl Decode for FetchPartition {
     }
 }
 
-/// `AcknowledgementBatch`, versions 1-2.
+/// The `AcknowledgementBatch` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AcknowledgementBatch {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub first_offset: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub last_offset: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub acknowledge_types: Vec<i8>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -226,14 +226,14 @@ impl Decode for AcknowledgementBatch {
     }
 }
 
-/// `ForgottenTopic`, versions 1-2.
+/// The `ForgottenTopic` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ForgottenTopic {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topic_id: Uuid,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,25 +1,25 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupHeartbeatRequest` versions 1, flexible 0+.
+//! Kafka's `ShareGroupHeartbeatRequest` schema. Versions: 1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ShareGroupHeartbeatRequest`, versions 1.
+/// The `ShareGroupHeartbeatRequest` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareGroupHeartbeatRequest {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub group_id: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub member_id: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub member_epoch: i32,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub rack_id: Option<Str>,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub subscribed_topic_names: Option<Vec<Str>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ShareGroupHeartbeatResponse` versions 1, flexible 0+.
+//! Kafka's `ShareGroupHeartbeatResponse` schema. Versions: 1. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `ShareGroupHeartbeatResponse`, versions 1.
+/// The `ShareGroupHeartbeatResponse` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ShareGroupHeartbeatResponse {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub throttle_time_ms: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub error_code: ErrorCode,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub member_id: Option<Str>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub member_epoch: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub heartbeat_interval_ms: i32,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub assignment: Option<Assignment>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -91,12 +91,12 @@ impl Decode for ShareGroupHeartbeatResponse {
     }
 }
 
-/// `Assignment`, versions 1.
+/// The `Assignment` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Assignment {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub topic_partitions: Vec<TopicPartitions>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -117,14 +117,14 @@ impl Decode for Assignment {
     }
 }
 
-/// `TopicPartitions`, versions 1.
+/// The `TopicPartitions` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartitions {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub topic_id: Uuid,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

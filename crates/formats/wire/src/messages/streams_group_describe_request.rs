@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupDescribeRequest` versions 0-1, flexible 0+.
+//! Kafka's `StreamsGroupDescribeRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupDescribeRequest`, versions 0-1.
+/// The `StreamsGroupDescribeRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupDescribeRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_ids: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub include_authorized_operations: bool,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub include_topology_description: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

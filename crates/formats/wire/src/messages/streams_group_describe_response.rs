@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupDescribeResponse` versions 0-1, flexible 0+.
+//! Kafka's `StreamsGroupDescribeResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `StreamsGroupDescribeResponse`, versions 0-1.
+/// The `StreamsGroupDescribeResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupDescribeResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub groups: Vec<DescribedGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -53,34 +53,34 @@ impl Decode for StreamsGroupDescribeResponse {
     }
 }
 
-/// `DescribedGroup`, versions 0-1.
+/// The `DescribedGroup` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedGroup {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_state: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub assignment_epoch: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub topology: Option<Topology>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub members: Vec<Member>,
-    /// Versions 0-1, default -2147483648.
+    /// This field is encoded in schema versions 0-1, defaults to -2147483648.
     pub authorized_operations: i32,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub topology_description: Option<TopologyDescription>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub topology_description_status: i8,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub assignor_name: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -179,14 +179,14 @@ impl Decode for DescribedGroup {
     }
 }
 
-/// `Topology`, versions 0-1.
+/// The `Topology` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topology {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub epoch: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub subtopologies: Option<Vec<Subtopology>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -215,20 +215,20 @@ impl Decode for Topology {
     }
 }
 
-/// `Subtopology`, versions 0-1.
+/// The `Subtopology` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Subtopology {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub source_topics: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub repartition_sink_topics: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub state_changelog_topics: Vec<TopicInfo>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub repartition_source_topics: Vec<TopicInfo>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -275,40 +275,40 @@ impl Decode for Subtopology {
     }
 }
 
-/// `Member`, versions 0-1.
+/// The `Member` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Member {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_epoch: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub instance_id: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub rack_id: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub client_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub client_host: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topology_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub process_id: Str,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub user_endpoint: Option<Endpoint>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub client_tags: Vec<KeyValue>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub task_offsets: Vec<TaskOffset>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub task_end_offsets: Vec<TaskOffset>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub assignment: Assignment,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub target_assignment: Assignment,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub is_classic: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -357,14 +357,14 @@ impl Decode for Member {
     }
 }
 
-/// `Endpoint`, versions 0-1.
+/// The `Endpoint` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Endpoint {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub host: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -387,16 +387,16 @@ impl Decode for Endpoint {
     }
 }
 
-/// `TaskOffset`, versions 0-1.
+/// The `TaskOffset` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TaskOffset {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -421,16 +421,16 @@ impl Decode for TaskOffset {
     }
 }
 
-/// `Assignment`, versions 0-1.
+/// The `Assignment` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Assignment {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub active_tasks: Vec<TaskIds>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub standby_tasks: Vec<TaskIds>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub warmup_tasks: Vec<TaskIds>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -455,14 +455,14 @@ impl Decode for Assignment {
     }
 }
 
-/// `TaskIds`, versions 0-1.
+/// The `TaskIds` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TaskIds {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -485,14 +485,14 @@ impl Decode for TaskIds {
     }
 }
 
-/// `KeyValue`, versions 0-1.
+/// The `KeyValue` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct KeyValue {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub key: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub value: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -515,18 +515,18 @@ impl Decode for KeyValue {
     }
 }
 
-/// `TopicInfo`, versions 0-1.
+/// The `TopicInfo` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicInfo {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub replication_factor: i16,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_configs: Vec<KeyValue>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -553,14 +553,14 @@ impl Decode for TopicInfo {
     }
 }
 
-/// `TopologyDescription`, versions 1.
+/// The `TopologyDescription` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescription {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub subtopologies: Vec<TopologyDescriptionSubtopology>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub global_stores: Vec<TopologyDescriptionGlobalStore>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -583,14 +583,14 @@ impl Decode for TopologyDescription {
     }
 }
 
-/// `TopologyDescriptionSubtopology`, versions 1.
+/// The `TopologyDescriptionSubtopology` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescriptionSubtopology {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub subtopology_id: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub nodes: Vec<TopologyDescriptionNode>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -618,22 +618,22 @@ impl Decode for TopologyDescriptionSubtopology {
     }
 }
 
-/// `TopologyDescriptionNode`, versions 1.
+/// The `TopologyDescriptionNode` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescriptionNode {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub name: Str,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub node_type: i8,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub source_topics: Vec<Str>,
-    /// Versions 1, nullable 1, default null.
+    /// This field is encoded in schema versions 1, may be null in versions 1, defaults to null.
     pub sink_topic: Option<Str>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub stores: Vec<Str>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub successors: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -669,14 +669,14 @@ impl Decode for TopologyDescriptionNode {
     }
 }
 
-/// `TopologyDescriptionGlobalStore`, versions 1.
+/// The `TopologyDescriptionGlobalStore` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescriptionGlobalStore {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub source: TopologyDescriptionNode,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub processor: TopologyDescriptionNode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

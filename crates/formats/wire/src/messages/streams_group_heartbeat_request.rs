@@ -1,49 +1,49 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupHeartbeatRequest` versions 0-1, flexible 0+.
+//! Kafka's `StreamsGroupHeartbeatRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupHeartbeatRequest`, versions 0-1.
+/// The `StreamsGroupHeartbeatRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StreamsGroupHeartbeatRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub endpoint_information_epoch: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub instance_id: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub rack_id: Option<Str>,
-    /// Versions 0-1, default -1.
+    /// This field is encoded in schema versions 0-1, defaults to -1.
     pub rebalance_timeout_ms: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub topology: Option<Topology>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub active_tasks: Option<Vec<TaskIds>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub standby_tasks: Option<Vec<TaskIds>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub warmup_tasks: Option<Vec<TaskIds>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub process_id: Option<Str>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub user_endpoint: Option<Endpoint>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub client_tags: Option<Vec<KeyValue>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub task_offsets: Option<Vec<TaskOffset>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub task_end_offsets: Option<Vec<TaskOffset>>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub shutdown_application: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -243,14 +243,14 @@ impl Decode for StreamsGroupHeartbeatRequest {
     }
 }
 
-/// `Topology`, versions 0-1.
+/// The `Topology` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Topology {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopologies: Vec<Subtopology>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -273,24 +273,24 @@ impl Decode for Topology {
     }
 }
 
-/// `Subtopology`, versions 0-1.
+/// The `Subtopology` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Subtopology {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub source_topics: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub source_topic_regex: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub state_changelog_topics: Vec<TopicInfo>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub repartition_sink_topics: Vec<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub repartition_source_topics: Vec<TopicInfo>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub copartition_groups: Vec<CopartitionGroup>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -341,16 +341,16 @@ impl Decode for Subtopology {
     }
 }
 
-/// `CopartitionGroup`, versions 0-1.
+/// The `CopartitionGroup` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct CopartitionGroup {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub source_topics: Vec<i16>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub source_topic_regex: Vec<i16>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub repartition_source_topics: Vec<i16>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -380,14 +380,14 @@ impl Decode for CopartitionGroup {
     }
 }
 
-/// `KeyValue`, versions 0-1.
+/// The `KeyValue` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct KeyValue {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub key: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub value: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -410,18 +410,18 @@ impl Decode for KeyValue {
     }
 }
 
-/// `TopicInfo`, versions 0-1.
+/// The `TopicInfo` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicInfo {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub name: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub replication_factor: i16,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_configs: Vec<KeyValue>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -448,14 +448,14 @@ impl Decode for TopicInfo {
     }
 }
 
-/// `Endpoint`, versions 0-1.
+/// The `Endpoint` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Endpoint {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub host: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -478,16 +478,16 @@ impl Decode for Endpoint {
     }
 }
 
-/// `TaskOffset`, versions 0-1.
+/// The `TaskOffset` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TaskOffset {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -512,14 +512,14 @@ impl Decode for TaskOffset {
     }
 }
 
-/// `TaskIds`, versions 0-1.
+/// The `TaskIds` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TaskIds {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

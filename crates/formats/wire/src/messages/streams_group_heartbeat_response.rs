@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupHeartbeatResponse` versions 0-1, flexible 0+.
+//! Kafka's `StreamsGroupHeartbeatResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,42 +8,42 @@ use crate::{
     VersionRange,
 };
 
-/// `StreamsGroupHeartbeatResponse`, versions 0-1.
+/// The `StreamsGroupHeartbeatResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StreamsGroupHeartbeatResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub throttle_time_ms: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub member_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub heartbeat_interval_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub acceptable_recovery_lag_legacy: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub task_offset_interval_ms: i32,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub acceptable_recovery_lag: i64,
-    /// Versions 0-1, nullable 0-1.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1.
     pub status: Option<Vec<Status>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub active_tasks: Option<Vec<TaskIds>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub standby_tasks: Option<Vec<TaskIds>>,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub warmup_tasks: Option<Vec<TaskIds>>,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub topology_description_required: bool,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub endpoint_information_epoch: i32,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub partitions_by_user_endpoint: Option<Vec<EndpointToPartitions>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -215,16 +215,16 @@ impl Decode for StreamsGroupHeartbeatResponse {
     }
 }
 
-/// `EndpointToPartitions`, versions 0-1.
+/// The `EndpointToPartitions` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EndpointToPartitions {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub user_endpoint: Endpoint,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub active_partitions: Vec<TopicPartition>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub standby_partitions: Vec<TopicPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -267,14 +267,14 @@ impl Decode for EndpointToPartitions {
     }
 }
 
-/// `Status`, versions 0-1.
+/// The `Status` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Status {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub status_code: i8,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub status_detail: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -297,14 +297,14 @@ impl Decode for Status {
     }
 }
 
-/// `TopicPartition`, versions 0-1.
+/// The `TopicPartition` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicPartition {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -327,14 +327,14 @@ impl Decode for TopicPartition {
     }
 }
 
-/// `TaskIds`, versions 0-1.
+/// The `TaskIds` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TaskIds {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub subtopology_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -357,14 +357,14 @@ impl Decode for TaskIds {
     }
 }
 
-/// `Endpoint`, versions 0-1.
+/// The `Endpoint` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Endpoint {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub host: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

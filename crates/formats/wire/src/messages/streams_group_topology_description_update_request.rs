@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `StreamsGroupTopologyDescriptionUpdateRequest` versions 0, flexible 0+.
+//! Kafka's `StreamsGroupTopologyDescriptionUpdateRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `StreamsGroupTopologyDescriptionUpdateRequest`, versions 0.
+/// The `StreamsGroupTopologyDescriptionUpdateRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StreamsGroupTopologyDescriptionUpdateRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub group_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub member_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topology_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topology_description: TopologyDescription,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -60,14 +60,14 @@ impl Decode for StreamsGroupTopologyDescriptionUpdateRequest {
     }
 }
 
-/// `TopologyDescription`, versions 0.
+/// The `TopologyDescription` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescription {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subtopologies: Vec<TopologyDescriptionSubtopology>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub global_stores: Vec<TopologyDescriptionGlobalStore>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -90,14 +90,14 @@ impl Decode for TopologyDescription {
     }
 }
 
-/// `TopologyDescriptionSubtopology`, versions 0.
+/// The `TopologyDescriptionSubtopology` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescriptionSubtopology {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub subtopology_id: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub nodes: Vec<TopologyDescriptionNode>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -125,22 +125,22 @@ impl Decode for TopologyDescriptionSubtopology {
     }
 }
 
-/// `TopologyDescriptionNode`, versions 0.
+/// The `TopologyDescriptionNode` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescriptionNode {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub node_type: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub source_topics: Vec<Str>,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub sink_topic: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub stores: Vec<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub successors: Vec<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -176,14 +176,14 @@ impl Decode for TopologyDescriptionNode {
     }
 }
 
-/// `TopologyDescriptionGlobalStore`, versions 0.
+/// The `TopologyDescriptionGlobalStore` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopologyDescriptionGlobalStore {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub source: TopologyDescriptionNode,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub processor: TopologyDescriptionNode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SyncGroupRequest` versions 0-5, flexible 4+.
+//! Kafka's `SyncGroupRequest` schema. Versions: 0-5. Flexible versions: 4+.
 
 use bytes::Bytes;
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `SyncGroupRequest`, versions 0-5.
+/// The `SyncGroupRequest` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SyncGroupRequest {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub group_id: Str,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub generation_id: i32,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub member_id: Str,
-    /// Versions 3-5, nullable 3-5, default null.
+    /// This field is encoded in schema versions 3-5, may be null in versions 3-5, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 5, nullable 5, default null.
+    /// This field is encoded in schema versions 5, may be null in versions 5, defaults to null.
     pub protocol_type: Option<Str>,
-    /// Versions 5, nullable 5, default null.
+    /// This field is encoded in schema versions 5, may be null in versions 5, defaults to null.
     pub protocol_name: Option<Str>,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub assignments: Vec<SyncGroupRequestAssignment>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -109,14 +109,14 @@ impl Decode for SyncGroupRequest {
     }
 }
 
-/// `SyncGroupRequestAssignment`, versions 0-5.
+/// The `SyncGroupRequestAssignment` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SyncGroupRequestAssignment {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub member_id: Str,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub assignment: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SyncGroupResponse` versions 0-5, flexible 4+.
+//! Kafka's `SyncGroupResponse` schema. Versions: 0-5. Flexible versions: 4+.
 
 use bytes::Bytes;
 use keld_types::ErrorCode;
@@ -9,20 +9,20 @@ use crate::{
     VersionRange,
 };
 
-/// `SyncGroupResponse`, versions 0-5.
+/// The `SyncGroupResponse` structure of Kafka's protocol, in schema versions 0-5.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SyncGroupResponse {
-    /// Versions 1-5.
+    /// This field is encoded in schema versions 1-5.
     pub throttle_time_ms: i32,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub error_code: ErrorCode,
-    /// Versions 5, nullable 5, default null.
+    /// This field is encoded in schema versions 5, may be null in versions 5, defaults to null.
     pub protocol_type: Option<Str>,
-    /// Versions 5, nullable 5, default null.
+    /// This field is encoded in schema versions 5, may be null in versions 5, defaults to null.
     pub protocol_name: Option<Str>,
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub assignment: Bytes,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `TxnOffsetCommitRequest` versions 0-6, flexible 3+.
+//! Kafka's `TxnOffsetCommitRequest` schema. Versions: 0-6. Flexible versions: 3+.
 
 use keld_types::Uuid;
 
@@ -8,26 +8,26 @@ use crate::{
     VersionRange,
 };
 
-/// `TxnOffsetCommitRequest`, versions 0-6.
+/// The `TxnOffsetCommitRequest` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnOffsetCommitRequest {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub transactional_id: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub group_id: Str,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub producer_id: i64,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub producer_epoch: i16,
-    /// Versions 3-6, default -1.
+    /// This field is encoded in schema versions 3-6, defaults to -1.
     pub generation_id_or_member_epoch: i32,
-    /// Versions 3-6.
+    /// This field is encoded in schema versions 3-6.
     pub member_id: Str,
-    /// Versions 3-6, nullable 3-6, default null.
+    /// This field is encoded in schema versions 3-6, may be null in versions 3-6, defaults to null.
     pub group_instance_id: Option<Str>,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub topics: Vec<TxnOffsetCommitRequestTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -127,16 +127,16 @@ impl Decode for TxnOffsetCommitRequest {
     }
 }
 
-/// `TxnOffsetCommitRequestTopic`, versions 0-6.
+/// The `TxnOffsetCommitRequestTopic` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitRequestTopic {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub name: Str,
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub topic_id: Uuid,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -180,18 +180,18 @@ impl Decode for TxnOffsetCommitRequestTopic {
     }
 }
 
-/// `TxnOffsetCommitRequestPartition`, versions 0-6.
+/// The `TxnOffsetCommitRequestPartition` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnOffsetCommitRequestPartition {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub partition_index: i32,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub committed_offset: i64,
-    /// Versions 2-6, default -1.
+    /// This field is encoded in schema versions 2-6, defaults to -1.
     pub committed_leader_epoch: i32,
-    /// Versions 0-6, nullable 0-6.
+    /// This field is encoded in schema versions 0-6, may be null in versions 0-6.
     pub committed_metadata: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

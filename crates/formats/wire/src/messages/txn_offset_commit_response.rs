@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `TxnOffsetCommitResponse` versions 0-6, flexible 3+.
+//! Kafka's `TxnOffsetCommitResponse` schema. Versions: 0-6. Flexible versions: 3+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `TxnOffsetCommitResponse`, versions 0-6.
+/// The `TxnOffsetCommitResponse` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitResponse {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub throttle_time_ms: i32,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub topics: Vec<TxnOffsetCommitResponseTopic>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -50,16 +50,16 @@ impl Decode for TxnOffsetCommitResponse {
     }
 }
 
-/// `TxnOffsetCommitResponseTopic`, versions 0-6.
+/// The `TxnOffsetCommitResponseTopic` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitResponseTopic {
-    /// Versions 0-5.
+    /// This field is encoded in schema versions 0-5.
     pub name: Str,
-    /// Versions 6.
+    /// This field is encoded in schema versions 6.
     pub topic_id: Uuid,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -108,14 +108,14 @@ impl Decode for TxnOffsetCommitResponseTopic {
     }
 }
 
-/// `TxnOffsetCommitResponsePartition`, versions 0-6.
+/// The `TxnOffsetCommitResponsePartition` structure of Kafka's protocol, in schema versions 0-6.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TxnOffsetCommitResponsePartition {
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub partition_index: i32,
-    /// Versions 0-6.
+    /// This field is encoded in schema versions 0-6.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

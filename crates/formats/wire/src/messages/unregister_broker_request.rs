@@ -1,16 +1,16 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `UnregisterBrokerRequest` versions 0, flexible 0+.
+//! Kafka's `UnregisterBrokerRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `UnregisterBrokerRequest`, versions 0.
+/// The `UnregisterBrokerRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct UnregisterBrokerRequest {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,21 +1,21 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `UpdateFeaturesRequest` versions 0-2, flexible 0+.
+//! Kafka's `UpdateFeaturesRequest` schema. Versions: 0-2. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `UpdateFeaturesRequest`, versions 0-2.
+/// The `UpdateFeaturesRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateFeaturesRequest {
-    /// Versions 0-2, default 60000.
+    /// This field is encoded in schema versions 0-2, defaults to 60000.
     pub timeout_ms: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub feature_updates: Vec<FeatureUpdateKey>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub validate_only: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -69,18 +69,18 @@ impl Decode for UpdateFeaturesRequest {
     }
 }
 
-/// `FeatureUpdateKey`, versions 0-2.
+/// The `FeatureUpdateKey` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FeatureUpdateKey {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub feature: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub max_version_level: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub allow_downgrade: bool,
-    /// Versions 1-2, default 1.
+    /// This field is encoded in schema versions 1-2, defaults to 1.
     pub upgrade_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `UpdateRaftVoterRequest` versions 0, flexible 0+.
+//! Kafka's `UpdateRaftVoterRequest` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `UpdateRaftVoterRequest`, versions 0.
+/// The `UpdateRaftVoterRequest` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateRaftVoterRequest {
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub cluster_id: Option<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub current_leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_directory_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub listeners: Vec<Listener>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub kraft_version_feature: KRaftVersionFeature,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -83,16 +83,16 @@ impl Decode for UpdateRaftVoterRequest {
     }
 }
 
-/// `Listener`, versions 0.
+/// The `Listener` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Listener {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -117,14 +117,14 @@ impl Decode for Listener {
     }
 }
 
-/// `KRaftVersionFeature`, versions 0.
+/// The `KRaftVersionFeature` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct KRaftVersionFeature {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub min_supported_version: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_supported_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

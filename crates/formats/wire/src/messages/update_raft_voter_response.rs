@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `UpdateRaftVoterResponse` versions 0, flexible 0+.
+//! Kafka's `UpdateRaftVoterResponse` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `UpdateRaftVoterResponse`, versions 0.
+/// The `UpdateRaftVoterResponse` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct UpdateRaftVoterResponse {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub throttle_time_ms: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub error_code: ErrorCode,
-    /// Versions 0, tag 0.
+    /// This field is encoded in schema versions 0, has the tag 0.
     pub current_leader: CurrentLeader,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -66,18 +66,18 @@ impl Decode for UpdateRaftVoterResponse {
     }
 }
 
-/// `CurrentLeader`, versions 0.
+/// The `CurrentLeader` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CurrentLeader {
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub leader_id: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub port: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `VoteRequest` versions 0-2, flexible 0+.
+//! Kafka's `VoteRequest` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `VoteRequest`, versions 0-2.
+/// The `VoteRequest` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VoteRequest {
-    /// Versions 0-2, nullable 0-2, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, defaults to null.
     pub cluster_id: Option<Str>,
-    /// Versions 1-2, default -1.
+    /// This field is encoded in schema versions 1-2, defaults to -1.
     pub voter_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topics: Vec<TopicData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -65,14 +65,14 @@ impl Decode for VoteRequest {
     }
 }
 
-/// `TopicData`, versions 0-2.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic_name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -95,26 +95,26 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-2.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_index: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub replica_epoch: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub replica_id: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub replica_directory_id: Uuid,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub voter_directory_id: Uuid,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub last_offset_epoch: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub last_offset: i64,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub pre_vote: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `VoteResponse` versions 0-2, flexible 0+.
+//! Kafka's `VoteResponse` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::ErrorCode;
 
@@ -8,16 +8,16 @@ use crate::{
     VersionRange,
 };
 
-/// `VoteResponse`, versions 0-2.
+/// The `VoteResponse` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct VoteResponse {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topics: Vec<TopicData>,
-    /// Versions 1-2, tag 0.
+    /// This field is encoded in schema versions 1-2, has the tag 0.
     pub node_endpoints: Vec<NodeEndpoint>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -83,14 +83,14 @@ impl Decode for VoteResponse {
     }
 }
 
-/// `TopicData`, versions 0-2.
+/// The `TopicData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic_name: Str,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -113,20 +113,20 @@ impl Decode for TopicData {
     }
 }
 
-/// `PartitionData`, versions 0-2.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionData {
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub partition_index: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub error_code: ErrorCode,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub leader_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub leader_epoch: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub vote_granted: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -155,16 +155,16 @@ impl Decode for PartitionData {
     }
 }
 
-/// `NodeEndpoint`, versions 1-2.
+/// The `NodeEndpoint` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct NodeEndpoint {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub node_id: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub host: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

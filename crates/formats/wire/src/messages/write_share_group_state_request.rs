@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `WriteShareGroupStateRequest` versions 0-1, flexible 0+.
+//! Kafka's `WriteShareGroupStateRequest` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `WriteShareGroupStateRequest`, versions 0-1.
+/// The `WriteShareGroupStateRequest` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WriteShareGroupStateRequest {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub group_id: Str,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topics: Vec<WriteStateData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -48,14 +48,14 @@ impl Decode for WriteShareGroupStateRequest {
     }
 }
 
-/// `WriteStateData`, versions 0-1.
+/// The `WriteStateData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WriteStateData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionData>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -78,22 +78,22 @@ impl Decode for WriteStateData {
     }
 }
 
-/// `PartitionData`, versions 0-1.
+/// The `PartitionData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionData {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub state_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_epoch: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub start_offset: i64,
-    /// Versions 1, default -1.
+    /// This field is encoded in schema versions 1, defaults to -1.
     pub delivery_complete_count: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub state_batches: Vec<StateBatch>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -140,18 +140,18 @@ impl Decode for PartitionData {
     }
 }
 
-/// `StateBatch`, versions 0-1.
+/// The `StateBatch` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct StateBatch {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub first_offset: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub last_offset: i64,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub delivery_state: i8,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub delivery_count: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

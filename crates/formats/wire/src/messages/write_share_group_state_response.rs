@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `WriteShareGroupStateResponse` versions 0-1, flexible 0+.
+//! Kafka's `WriteShareGroupStateResponse` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::{ErrorCode, Uuid};
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `WriteShareGroupStateResponse`, versions 0-1.
+/// The `WriteShareGroupStateResponse` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WriteShareGroupStateResponse {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub results: Vec<WriteStateResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -49,14 +49,14 @@ impl Decode for WriteShareGroupStateResponse {
     }
 }
 
-/// `WriteStateResult`, versions 0-1.
+/// The `WriteStateResult` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WriteStateResult {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub topic_id: Uuid,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partitions: Vec<PartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -79,16 +79,16 @@ impl Decode for WriteStateResult {
     }
 }
 
-/// `PartitionResult`, versions 0-1.
+/// The `PartitionResult` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct PartitionResult {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub partition: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub error_code: ErrorCode,
-    /// Versions 0-1, nullable 0-1, default null.
+    /// This field is encoded in schema versions 0-1, may be null in versions 0-1, defaults to null.
     pub error_message: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

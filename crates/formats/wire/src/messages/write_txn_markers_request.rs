@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `WriteTxnMarkersRequest` versions 1-2, flexible 1+.
+//! Kafka's `WriteTxnMarkersRequest` schema. Versions: 1-2. Flexible versions: 1+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `WriteTxnMarkersRequest`, versions 1-2.
+/// The `WriteTxnMarkersRequest` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WriteTxnMarkersRequest {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub markers: Vec<WritableTxnMarker>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -42,22 +42,22 @@ impl Decode for WriteTxnMarkersRequest {
     }
 }
 
-/// `WritableTxnMarker`, versions 1-2.
+/// The `WritableTxnMarker` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WritableTxnMarker {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub producer_id: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub producer_epoch: i16,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub transaction_result: bool,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topics: Vec<WritableTxnMarkerTopic>,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub coordinator_epoch: i32,
-    /// Versions 2.
+    /// This field is encoded in schema versions 2.
     pub transaction_version: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -90,14 +90,14 @@ impl Decode for WritableTxnMarker {
     }
 }
 
-/// `WritableTxnMarkerTopic`, versions 1-2.
+/// The `WritableTxnMarkerTopic` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WritableTxnMarkerTopic {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub name: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partition_indexes: Vec<i32>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

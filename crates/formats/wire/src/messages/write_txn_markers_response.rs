@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `WriteTxnMarkersResponse` versions 1-2, flexible 1+.
+//! Kafka's `WriteTxnMarkersResponse` schema. Versions: 1-2. Flexible versions: 1+.
 
 use keld_types::ErrorCode;
 
@@ -8,12 +8,12 @@ use crate::{
     VersionRange,
 };
 
-/// `WriteTxnMarkersResponse`, versions 1-2.
+/// The `WriteTxnMarkersResponse` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WriteTxnMarkersResponse {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub markers: Vec<WritableTxnMarkerResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -44,14 +44,14 @@ impl Decode for WriteTxnMarkersResponse {
     }
 }
 
-/// `WritableTxnMarkerResult`, versions 1-2.
+/// The `WritableTxnMarkerResult` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WritableTxnMarkerResult {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub producer_id: i64,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub topics: Vec<WritableTxnMarkerTopicResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -74,14 +74,14 @@ impl Decode for WritableTxnMarkerResult {
     }
 }
 
-/// `WritableTxnMarkerTopicResult`, versions 1-2.
+/// The `WritableTxnMarkerTopicResult` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WritableTxnMarkerTopicResult {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub name: Str,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partitions: Vec<WritableTxnMarkerPartitionResult>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -109,14 +109,14 @@ impl Decode for WritableTxnMarkerTopicResult {
     }
 }
 
-/// `WritableTxnMarkerPartitionResult`, versions 1-2.
+/// The `WritableTxnMarkerPartitionResult` structure of Kafka's protocol, in schema versions 1-2.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct WritableTxnMarkerPartitionResult {
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub partition_index: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub error_code: ErrorCode,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

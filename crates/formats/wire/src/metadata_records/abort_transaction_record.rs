@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AbortTransactionRecord` versions 0, flexible 0+.
+//! Kafka's `AbortTransactionRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `AbortTransactionRecord`, versions 0.
+/// The `AbortTransactionRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AbortTransactionRecord {
-    /// Versions 0, nullable 0, tag 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, has the tag 0, defaults to null.
     pub reason: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AccessControlEntryRecord` versions 0, flexible 0+.
+//! Kafka's `AccessControlEntryRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,26 +8,26 @@ use crate::{
     VersionRange,
 };
 
-/// `AccessControlEntryRecord`, versions 0.
+/// The `AccessControlEntryRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AccessControlEntryRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub resource_type: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub resource_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub pattern_type: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub principal: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub operation: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub permission_type: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `BrokerRegistrationChangeRecord` versions 0-3, flexible 0+.
+//! Kafka's `BrokerRegistrationChangeRecord` schema. Versions: 0-3. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,22 +7,22 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `BrokerRegistrationChangeRecord`, versions 0-3.
+/// The `BrokerRegistrationChangeRecord` structure of Kafka's protocol, in schema versions 0-3.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct BrokerRegistrationChangeRecord {
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub broker_id: i32,
-    /// Versions 0-3.
+    /// This field is encoded in schema versions 0-3.
     pub broker_epoch: i64,
-    /// Versions 0-3, tag 0.
+    /// This field is encoded in schema versions 0-3, has the tag 0.
     pub fenced: i8,
-    /// Versions 1-3, tag 1.
+    /// This field is encoded in schema versions 1-3, has the tag 1.
     pub in_controlled_shutdown: i8,
-    /// Versions 2-3, tag 2.
+    /// This field is encoded in schema versions 2-3, has the tag 2.
     pub log_dirs: Vec<Uuid>,
-    /// Versions 3, nullable 3, tag 3, default null.
+    /// This field is encoded in schema versions 3, may be null in versions 3, has the tag 3, defaults to null.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ClientQuotaRecord` versions 0, flexible 0+.
+//! Kafka's `ClientQuotaRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ClientQuotaRecord`, versions 0.
+/// The `ClientQuotaRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ClientQuotaRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub entity: Vec<EntityData>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub key: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub value: f64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remove: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -54,14 +54,14 @@ impl Decode for ClientQuotaRecord {
     }
 }
 
-/// `EntityData`, versions 0.
+/// The `EntityData` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EntityData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub entity_type: Str,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub entity_name: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

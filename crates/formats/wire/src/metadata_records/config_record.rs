@@ -1,23 +1,23 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ConfigRecord` versions 0, flexible 0+.
+//! Kafka's `ConfigRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `ConfigRecord`, versions 0.
+/// The `ConfigRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub resource_type: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub resource_name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub value: Option<Str>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

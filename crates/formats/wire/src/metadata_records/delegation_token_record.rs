@@ -1,29 +1,29 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `DelegationTokenRecord` versions 0, flexible 0+.
+//! Kafka's `DelegationTokenRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `DelegationTokenRecord`, versions 0.
+/// The `DelegationTokenRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct DelegationTokenRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub owner: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub requester: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub renewers: Vec<Str>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub issue_timestamp: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_timestamp: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub expiration_timestamp: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub token_id: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

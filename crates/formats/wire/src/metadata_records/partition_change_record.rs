@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `PartitionChangeRecord` versions 0-2, flexible 0+.
+//! Kafka's `PartitionChangeRecord` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,32 +7,32 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `PartitionChangeRecord`, versions 0-2.
+/// The `PartitionChangeRecord` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionChangeRecord {
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub partition_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic_id: Uuid,
-    /// Versions 0-2, nullable 0-2, tag 0, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, has the tag 0, defaults to null.
     pub isr: Option<Vec<i32>>,
-    /// Versions 0-2, tag 1, default -2.
+    /// This field is encoded in schema versions 0-2, has the tag 1, defaults to -2.
     pub leader: i32,
-    /// Versions 0-2, nullable 0-2, tag 2, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, has the tag 2, defaults to null.
     pub replicas: Option<Vec<i32>>,
-    /// Versions 0-2, nullable 0-2, tag 3, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, has the tag 3, defaults to null.
     pub removing_replicas: Option<Vec<i32>>,
-    /// Versions 0-2, nullable 0-2, tag 4, default null.
+    /// This field is encoded in schema versions 0-2, may be null in versions 0-2, has the tag 4, defaults to null.
     pub adding_replicas: Option<Vec<i32>>,
-    /// Versions 0-2, tag 5, default -1.
+    /// This field is encoded in schema versions 0-2, has the tag 5, defaults to -1.
     pub leader_recovery_state: i8,
-    /// Versions 1-2, nullable 1-2, tag 8, default null.
+    /// This field is encoded in schema versions 1-2, may be null in versions 1-2, has the tag 8, defaults to null.
     pub directories: Option<Vec<Uuid>>,
-    /// Versions 2, nullable 2, tag 6, default null.
+    /// This field is encoded in schema versions 2, may be null in versions 2, has the tag 6, defaults to null.
     pub eligible_leader_replicas: Option<Vec<i32>>,
-    /// Versions 2, nullable 2, tag 7, default null.
+    /// This field is encoded in schema versions 2, may be null in versions 2, has the tag 7, defaults to null.
     pub last_known_elr: Option<Vec<i32>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

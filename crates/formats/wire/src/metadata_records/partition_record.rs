@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `PartitionRecord` versions 0-2, flexible 0+.
+//! Kafka's `PartitionRecord` schema. Versions: 0-2. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,36 +7,36 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `PartitionRecord`, versions 0-2.
+/// The `PartitionRecord` structure of Kafka's protocol, in schema versions 0-2.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionRecord {
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub partition_id: i32,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub topic_id: Uuid,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub replicas: Vec<i32>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub isr: Vec<i32>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub removing_replicas: Vec<i32>,
-    /// Versions 0-2.
+    /// This field is encoded in schema versions 0-2.
     pub adding_replicas: Vec<i32>,
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub leader: i32,
-    /// Versions 0-2, tag 0.
+    /// This field is encoded in schema versions 0-2, has the tag 0.
     pub leader_recovery_state: i8,
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 0-2, default -1.
+    /// This field is encoded in schema versions 0-2, defaults to -1.
     pub partition_epoch: i32,
-    /// Versions 1-2.
+    /// This field is encoded in schema versions 1-2.
     pub directories: Vec<Uuid>,
-    /// Versions 2, nullable 2, tag 1, default null.
+    /// This field is encoded in schema versions 2, may be null in versions 2, has the tag 1, defaults to null.
     pub eligible_leader_replicas: Option<Vec<i32>>,
-    /// Versions 2, nullable 2, tag 2, default null.
+    /// This field is encoded in schema versions 2, may be null in versions 2, has the tag 2, defaults to null.
     pub last_known_elr: Option<Vec<i32>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,20 +1,20 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ProducerIdsRecord` versions 0, flexible 0+.
+//! Kafka's `ProducerIdsRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ProducerIdsRecord`, versions 0.
+/// The `ProducerIdsRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProducerIdsRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Versions 0, default -1.
+    /// This field is encoded in schema versions 0, defaults to -1.
     pub broker_epoch: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub next_producer_id: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

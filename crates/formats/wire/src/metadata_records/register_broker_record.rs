@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RegisterBrokerRecord` versions 0-4, flexible 0+.
+//! Kafka's `RegisterBrokerRecord` schema. Versions: 0-4. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,32 +8,32 @@ use crate::{
     VersionRange,
 };
 
-/// `RegisterBrokerRecord`, versions 0-4.
+/// The `RegisterBrokerRecord` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegisterBrokerRecord {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub broker_id: i32,
-    /// Versions 2-4.
+    /// This field is encoded in schema versions 2-4.
     pub is_migrating_zk_broker: bool,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub incarnation_id: Uuid,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub broker_epoch: i64,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub end_points: Vec<BrokerEndpoint>,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub features: Vec<BrokerFeature>,
-    /// Versions 0-4, nullable 0-4.
+    /// This field is encoded in schema versions 0-4, may be null in versions 0-4.
     pub rack: Option<Str>,
-    /// Versions 0-4, default true.
+    /// This field is encoded in schema versions 0-4, defaults to true.
     pub fenced: bool,
-    /// Versions 1-4.
+    /// This field is encoded in schema versions 1-4.
     pub in_controlled_shutdown: bool,
-    /// Versions 3-4, tag 0.
+    /// This field is encoded in schema versions 3-4, has the tag 0.
     pub log_dirs: Vec<Uuid>,
-    /// Versions 4, nullable 4, tag 1, default null.
+    /// This field is encoded in schema versions 4, may be null in versions 4, has the tag 1, defaults to null.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -172,18 +172,18 @@ impl Decode for RegisterBrokerRecord {
     }
 }
 
-/// `BrokerEndpoint`, versions 0-4.
+/// The `BrokerEndpoint` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct BrokerEndpoint {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub name: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub host: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub port: u16,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub security_protocol: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -210,16 +210,16 @@ impl Decode for BrokerEndpoint {
     }
 }
 
-/// `BrokerFeature`, versions 0-4.
+/// The `BrokerFeature` structure of Kafka's protocol, in schema versions 0-4.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct BrokerFeature {
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub name: Str,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub min_supported_version: i16,
-    /// Versions 0-4.
+    /// This field is encoded in schema versions 0-4.
     pub max_supported_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RegisterControllerRecord` versions 0, flexible 0+.
+//! Kafka's `RegisterControllerRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,20 +8,20 @@ use crate::{
     VersionRange,
 };
 
-/// `RegisterControllerRecord`, versions 0.
+/// The `RegisterControllerRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RegisterControllerRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub controller_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub incarnation_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub zk_migration_ready: bool,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub end_points: Vec<ControllerEndpoint>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub features: Vec<ControllerFeature>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -60,18 +60,18 @@ impl Decode for RegisterControllerRecord {
     }
 }
 
-/// `ControllerEndpoint`, versions 0.
+/// The `ControllerEndpoint` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ControllerEndpoint {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub port: u16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub security_protocol: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -98,16 +98,16 @@ impl Decode for ControllerEndpoint {
     }
 }
 
-/// `ControllerFeature`, versions 0.
+/// The `ControllerFeature` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ControllerFeature {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub min_supported_version: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_supported_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

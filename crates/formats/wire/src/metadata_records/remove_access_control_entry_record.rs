@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoveAccessControlEntryRecord` versions 0, flexible 0+.
+//! Kafka's `RemoveAccessControlEntryRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,12 +7,12 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `RemoveAccessControlEntryRecord`, versions 0.
+/// The `RemoveAccessControlEntryRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoveAccessControlEntryRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

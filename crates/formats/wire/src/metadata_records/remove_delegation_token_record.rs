@@ -1,17 +1,17 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoveDelegationTokenRecord` versions 0, flexible 0+.
+//! Kafka's `RemoveDelegationTokenRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `RemoveDelegationTokenRecord`, versions 0.
+/// The `RemoveDelegationTokenRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoveDelegationTokenRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub token_id: Str,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

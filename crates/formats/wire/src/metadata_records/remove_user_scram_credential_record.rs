@@ -1,19 +1,19 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoveUserScramCredentialRecord` versions 0, flexible 0+.
+//! Kafka's `RemoveUserScramCredentialRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, Str, TaggedFields,
     VersionRange,
 };
 
-/// `RemoveUserScramCredentialRecord`, versions 0.
+/// The `RemoveUserScramCredentialRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoveUserScramCredentialRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub mechanism: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `UserScramCredentialRecord` versions 0, flexible 0+.
+//! Kafka's `UserScramCredentialRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 
@@ -8,22 +8,22 @@ use crate::{
     VersionRange,
 };
 
-/// `UserScramCredentialRecord`, versions 0.
+/// The `UserScramCredentialRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct UserScramCredentialRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub mechanism: i8,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub salt: Bytes,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub stored_key: Bytes,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub server_key: Bytes,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub iterations: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

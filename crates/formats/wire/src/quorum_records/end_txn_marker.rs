@@ -1,16 +1,16 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `EndTxnMarker` versions 0, flexible none.
+//! Kafka's `EndTxnMarker` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `EndTxnMarker`, versions 0.
+/// The `EndTxnMarker` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct EndTxnMarker {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub coordinator_epoch: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `LeaderChangeMessage` versions 0-1, flexible 0+.
+//! Kafka's `LeaderChangeMessage` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -7,18 +7,18 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `LeaderChangeMessage`, versions 0-1.
+/// The `LeaderChangeMessage` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct LeaderChangeMessage {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub version: i16,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub leader_id: i32,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub voters: Vec<Voter>,
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub granting_voters: Vec<Voter>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -55,14 +55,14 @@ impl Decode for LeaderChangeMessage {
     }
 }
 
-/// `Voter`, versions 0-1.
+/// The `Voter` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Voter {
-    /// Versions 0-1.
+    /// This field is encoded in schema versions 0-1.
     pub voter_id: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub voter_directory_id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

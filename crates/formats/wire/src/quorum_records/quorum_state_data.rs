@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `QuorumStateData` versions 0-1, flexible 0+.
+//! Kafka's `QuorumStateData` schema. Versions: 0-1. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,24 +8,24 @@ use crate::{
     VersionRange,
 };
 
-/// `QuorumStateData`, versions 0-1.
+/// The `QuorumStateData` structure of Kafka's protocol, in schema versions 0-1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QuorumStateData {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub cluster_id: Str,
-    /// Versions 0-1, default -1.
+    /// This field is encoded in schema versions 0-1, defaults to -1.
     pub leader_id: i32,
-    /// Versions 0-1, default -1.
+    /// This field is encoded in schema versions 0-1, defaults to -1.
     pub leader_epoch: i32,
-    /// Versions 0-1, default -1.
+    /// This field is encoded in schema versions 0-1, defaults to -1.
     pub voted_id: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub voted_directory_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub applied_offset: i64,
-    /// Versions 0, nullable 0.
+    /// This field is encoded in schema versions 0, may be null in versions 0.
     pub current_voters: Option<Vec<Voter>>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -121,12 +121,12 @@ impl Decode for QuorumStateData {
     }
 }
 
-/// `Voter`, versions 0.
+/// The `Voter` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Voter {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_id: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,16 +1,16 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `SnapshotFooterRecord` versions 0, flexible 0+.
+//! Kafka's `SnapshotFooterRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `SnapshotFooterRecord`, versions 0.
+/// The `SnapshotFooterRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SnapshotFooterRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

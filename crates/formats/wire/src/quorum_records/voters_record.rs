@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `VotersRecord` versions 0, flexible 0+.
+//! Kafka's `VotersRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,14 +8,14 @@ use crate::{
     VersionRange,
 };
 
-/// `VotersRecord`, versions 0.
+/// The `VotersRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct VotersRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub version: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voters: Vec<Voter>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -48,18 +48,18 @@ impl Decode for VotersRecord {
     }
 }
 
-/// `Voter`, versions 0.
+/// The `Voter` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Voter {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub voter_directory_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub endpoints: Vec<Endpoint>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub kraft_version_feature: KRaftVersionFeature,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -86,16 +86,16 @@ impl Decode for Voter {
     }
 }
 
-/// `Endpoint`, versions 0.
+/// The `Endpoint` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct Endpoint {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub host: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub port: u16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -120,14 +120,14 @@ impl Decode for Endpoint {
     }
 }
 
-/// `KRaftVersionFeature`, versions 0.
+/// The `KRaftVersionFeature` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct KRaftVersionFeature {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub min_supported_version: i16,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_supported_version: i16,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,22 +1,22 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `AbortedTxn` versions 0, flexible none.
+//! Kafka's `AbortedTxn` schema. Versions: 0. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `AbortedTxn`, versions 0.
+/// The `AbortedTxn` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AbortedTxn {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub producer_id: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub first_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub last_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub last_stable_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,18 +1,18 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `ProducerSnapshot` versions 1, flexible none.
+//! Kafka's `ProducerSnapshot` schema. Versions: 1. Flexible versions: none.
 
 use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `ProducerSnapshot`, versions 1.
+/// The `ProducerSnapshot` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ProducerSnapshot {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub crc: u32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub producer_entries: Vec<ProducerEntry>,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -45,26 +45,26 @@ impl Decode for ProducerSnapshot {
     }
 }
 
-/// `ProducerEntry`, versions 1.
+/// The `ProducerEntry` structure of Kafka's protocol, in schema versions 1.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct ProducerEntry {
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub producer_id: i64,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub epoch: i16,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub last_sequence: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub last_offset: i64,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub offset_delta: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub timestamp: i64,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub coordinator_epoch: i32,
-    /// Versions 1.
+    /// This field is encoded in schema versions 1.
     pub current_txn_first_offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

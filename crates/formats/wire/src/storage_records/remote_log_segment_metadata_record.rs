@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoteLogSegmentMetadataRecord` versions 0, flexible 0+.
+//! Kafka's `RemoteLogSegmentMetadataRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 use keld_types::Uuid;
@@ -9,32 +9,32 @@ use crate::{
     VersionRange,
 };
 
-/// `RemoteLogSegmentMetadataRecord`, versions 0.
+/// The `RemoteLogSegmentMetadataRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoteLogSegmentMetadataRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remote_log_segment_id: RemoteLogSegmentIdEntry,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub start_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub end_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_timestamp_ms: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub event_timestamp_ms: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub segment_leader_epochs: Vec<SegmentLeaderEpochEntry>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub segment_size_in_bytes: i32,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub custom_metadata: Option<Bytes>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remote_log_segment_state: i8,
-    /// Versions 0, tag 0.
+    /// This field is encoded in schema versions 0, has the tag 0.
     pub txn_index_empty: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -117,14 +117,14 @@ impl Decode for RemoteLogSegmentMetadataRecord {
     }
 }
 
-/// `RemoteLogSegmentIdEntry`, versions 0.
+/// The `RemoteLogSegmentIdEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoteLogSegmentIdEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id_partition: TopicIdPartitionEntry,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -147,16 +147,16 @@ impl Decode for RemoteLogSegmentIdEntry {
     }
 }
 
-/// `TopicIdPartitionEntry`, versions 0.
+/// The `TopicIdPartitionEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicIdPartitionEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -181,14 +181,14 @@ impl Decode for TopicIdPartitionEntry {
     }
 }
 
-/// `SegmentLeaderEpochEntry`, versions 0.
+/// The `SegmentLeaderEpochEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SegmentLeaderEpochEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoteLogSegmentMetadataSnapshotRecord` versions 0, flexible 0+.
+//! Kafka's `RemoteLogSegmentMetadataSnapshotRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 use keld_types::Uuid;
@@ -8,32 +8,32 @@ use crate::{
     Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Message, TaggedFields, VersionRange,
 };
 
-/// `RemoteLogSegmentMetadataSnapshotRecord`, versions 0.
+/// The `RemoteLogSegmentMetadataSnapshotRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoteLogSegmentMetadataSnapshotRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub segment_id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub start_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub end_offset: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub max_timestamp_ms: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub event_timestamp_ms: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub segment_leader_epochs: Vec<SegmentLeaderEpochEntry>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub segment_size_in_bytes: i32,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub custom_metadata: Option<Bytes>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remote_log_segment_state: i8,
-    /// Versions 0, tag 0.
+    /// This field is encoded in schema versions 0, has the tag 0.
     pub txn_index_empty: bool,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -116,14 +116,14 @@ impl Decode for RemoteLogSegmentMetadataSnapshotRecord {
     }
 }
 
-/// `SegmentLeaderEpochEntry`, versions 0.
+/// The `SegmentLeaderEpochEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct SegmentLeaderEpochEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub leader_epoch: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub offset: i64,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

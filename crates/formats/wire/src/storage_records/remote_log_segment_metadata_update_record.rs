@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemoteLogSegmentMetadataUpdateRecord` versions 0, flexible 0+.
+//! Kafka's `RemoteLogSegmentMetadataUpdateRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use bytes::Bytes;
 use keld_types::Uuid;
@@ -9,20 +9,20 @@ use crate::{
     VersionRange,
 };
 
-/// `RemoteLogSegmentMetadataUpdateRecord`, versions 0.
+/// The `RemoteLogSegmentMetadataUpdateRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoteLogSegmentMetadataUpdateRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remote_log_segment_id: RemoteLogSegmentIdEntry,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub event_timestamp_ms: i64,
-    /// Versions 0, nullable 0, default null.
+    /// This field is encoded in schema versions 0, may be null in versions 0, defaults to null.
     pub custom_metadata: Option<Bytes>,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remote_log_segment_state: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -75,14 +75,14 @@ impl Decode for RemoteLogSegmentMetadataUpdateRecord {
     }
 }
 
-/// `RemoteLogSegmentIdEntry`, versions 0.
+/// The `RemoteLogSegmentIdEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemoteLogSegmentIdEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id_partition: TopicIdPartitionEntry,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -105,16 +105,16 @@ impl Decode for RemoteLogSegmentIdEntry {
     }
 }
 
-/// `TopicIdPartitionEntry`, versions 0.
+/// The `TopicIdPartitionEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicIdPartitionEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 

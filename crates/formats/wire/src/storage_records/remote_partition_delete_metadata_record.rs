@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! `RemotePartitionDeleteMetadataRecord` versions 0, flexible 0+.
+//! Kafka's `RemotePartitionDeleteMetadataRecord` schema. Versions: 0. Flexible versions: 0+.
 
 use keld_types::Uuid;
 
@@ -8,18 +8,18 @@ use crate::{
     VersionRange,
 };
 
-/// `RemotePartitionDeleteMetadataRecord`, versions 0.
+/// The `RemotePartitionDeleteMetadataRecord` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct RemotePartitionDeleteMetadataRecord {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub topic_id_partition: TopicIdPartitionEntry,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub broker_id: i32,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub event_timestamp_ms: i64,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub remote_partition_delete_state: i8,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
@@ -61,16 +61,16 @@ impl Decode for RemotePartitionDeleteMetadataRecord {
     }
 }
 
-/// `TopicIdPartitionEntry`, versions 0.
+/// The `TopicIdPartitionEntry` structure of Kafka's protocol, in schema versions 0.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct TopicIdPartitionEntry {
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub name: Str,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub id: Uuid,
-    /// Versions 0.
+    /// This field is encoded in schema versions 0.
     pub partition: i32,
-    /// Tagged fields this release does not know.
+    /// The received tagged fields that this release of Keld has no schema for.
     pub unknown_tagged_fields: TaggedFields,
 }
 
