@@ -65,6 +65,11 @@ pub enum InjectedBug {
     DeletedBeforeLogStartMoved,
     /// Injected bug: a fetch reports a failure of the object store as `OFFSET_OUT_OF_RANGE`.
     StoreErrorIsOutOfRange,
+    /// Injected bug: appends are acknowledged before their journal record is synced to disk.
+    JournalNotSynced,
+    /// Injected bug: a log is truncated without revoking its journal leases, so a replay can bring
+    /// back the removed records.
+    StaleJournalReplayed,
 }
 
 #[cfg(debug_assertions)]

@@ -29,7 +29,14 @@ pub enum OpenMode {
     /// Opens a file for reading and writing, creating it if it does not exist and emptying it if it
     /// does.
     Truncate,
+    /// Opens an existing file so that each write is durable when it returns, and bypasses the page
+    /// cache if the file system allows it. The memory address, length and file position of a write
+    /// must be multiples of [`DIRECT_BLOCK_BYTES`].
+    Synchronous,
 }
+
+/// The alignment of writes to a file that was opened with [`OpenMode::Synchronous`].
+pub const DIRECT_BLOCK_BYTES: usize = 4096;
 
 /// The type of a directory entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

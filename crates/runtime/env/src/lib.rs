@@ -17,7 +17,7 @@ mod spawn;
 pub use clock::{Clock, Monotonic};
 pub use cold_reads::ColdReads;
 pub use disk::{
-    DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
+    DIRECT_BLOCK_BYTES, DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
 };
 pub use memory::memory_bytes;

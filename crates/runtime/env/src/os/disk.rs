@@ -1,4 +1,4 @@
-//! The real disk, using buffered positional system calls.
+//! The real disk, using positional system calls.
 //!
 //! Paths are used as given. The directory lock is a POSIX record lock on the whole lock file, like
 //! Java's `FileChannel.lock`, so Apache Kafka and Keld exclude each other. Such locks do not
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -93,8 +93,20 @@ impl Disk for OsDisk {
             OpenMode::Create => options.write(true).create(true).truncate(false),
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
+            OpenMode::Synchronous => {
+                options.write(true).custom_flags(libc::O_DSYNC | libc::O_DIRECT)
+            }
         };
-        let file = at(path, options.open(path))?;
+        let opened = match options.open(path) {
+            // The file system does not support direct I/O.
+            Err(error)
+                if mode == OpenMode::Synchronous && error.raw_os_error() == Some(libc::EINVAL) =>
+            {
+                options.custom_flags(libc::O_DSYNC).open(path)
+            }
+            opened => opened,
+        };
+        let file = at(path, opened)?;
         // A directory can be opened, but never read.
         if mode == OpenMode::Read && at(path, file.metadata())?.is_dir() {
             return at(path, Err(io::ErrorKind::IsADirectory.into()));

@@ -61,7 +61,7 @@ struct SimFile {
     disk: SimDisk,
     inode: Inode,
     path: PathBuf,
-    writable: bool,
+    mode: OpenMode,
 }
 
 #[derive(Debug)]
@@ -267,7 +267,7 @@ impl Disk for SimDisk {
                 }
                 inode
             }
-            (None, OpenMode::Read | OpenMode::Write) => {
+            (None, OpenMode::Read | OpenMode::Write | OpenMode::Synchronous) => {
                 return Err(inodes::error(io::ErrorKind::NotFound, path));
             }
             (None, OpenMode::Create | OpenMode::CreateNew | OpenMode::Truncate) => {
@@ -277,9 +277,8 @@ impl Disk for SimDisk {
                 inode
             }
         };
-        let writable = mode != OpenMode::Read;
         drop(shared);
-        Ok(Arc::new(SimFile { disk: self.clone(), inode, path: path.to_owned(), writable }))
+        Ok(Arc::new(SimFile { disk: self.clone(), inode, path: path.to_owned(), mode }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -391,7 +390,7 @@ impl Disk for SimDisk {
 
 impl SimFile {
     fn check_writable(&self) -> io::Result<()> {
-        if self.writable {
+        if self.mode != OpenMode::Read {
             Ok(())
         } else {
             Err(inodes::error(io::ErrorKind::PermissionDenied, &self.path))
@@ -419,7 +418,8 @@ impl File for SimFile {
         if !data.is_empty() {
             shared.commit(Change::Write { inode: self.inode, position, data: data.into() });
         }
-        Ok(())
+        drop(shared);
+        if self.mode == OpenMode::Synchronous { self.sync_data() } else { Ok(()) }
     }
 
     fn len(&self) -> io::Result<u64> {
