@@ -48,9 +48,6 @@ pub struct LogConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `preallocate`: reserve the segment's space when it is created.
     pub preallocate: bool,
-    /// `keld.disk.zeros.preallocation`: whether the log may write zeros to the segment file ahead
-    /// of its appends, which speeds up small fsyncs.
-    pub zeros_ahead: bool,
     /// `keld.disk.free.min.bytes`: free space that appends must leave on the volume. Logs that may
     /// fill the volume use 0.
     pub free_bytes_min: u64,
@@ -107,7 +104,6 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             min_cleanable_dirty_ratio: 0.5,
             preallocate: false,
-            zeros_ahead: true,
             free_bytes_min: 0,
             pin_active_file: false,
             producer_id_expiration_ms: 86_400_000,

@@ -16,6 +16,8 @@ use crate::config::LogConfig;
 use crate::directory_state::{Checkpoints, DirectoryState};
 use crate::error::LogError;
 use crate::file_names::{self, DirectoryKind};
+use crate::journal::Journal;
+use crate::journal::replay::{self, JournalReplay};
 use crate::log::{LogSetup, PartitionLog, Shutdown};
 use crate::meta_properties::{self, MetaProperties};
 use crate::metadata_files;
@@ -25,7 +27,7 @@ use keld_types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The minimum number of logs closed together for which one sync of the whole file system replaces
 /// a separate sync of each log.
@@ -72,6 +74,8 @@ pub struct LogDirectory {
     /// The state of each partition log that this shutdown has closed. It is saved to a file so that
     /// the next startup can open the logs without reading their files.
     closed: Mutex<Manifest>,
+    journal: OnceLock<Arc<Journal>>,
+    replayed: JournalReplay,
     /// The lock on the log directory's `.lock` file, held until drop or `release`.
     lock: Mutex<Option<Box<dyn DirectoryLock>>>,
 }
@@ -103,20 +107,10 @@ impl LogDirectory {
     }
 
     /// Opens a formatted log directory. This locks the directory, loads its offset checkpoints and
-    /// the log states saved at the last clean shutdown, and removes the clean shutdown marker file.
+    /// the log states saved at the last clean shutdown, removes the clean shutdown marker file, and
+    /// replays the journal.
     pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, LogError> {
-        let lock = match disk.lock(&path.join(file_names::LOCK)) {
-            Ok(lock) => lock,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(LogError::Locked { path });
-            }
-            Err(error) => return Err(LogError::io("lock", &path)(error)),
-        };
-        let meta = Self::read_meta(disk.as_ref(), &path)?.ok_or_else(|| LogError::InvalidFile {
-            path: path.join(file_names::META_PROPERTIES),
-            reason: "no such file: the directory is not formatted".to_owned(),
-        })?;
-        let shared = DirectoryState::new(disk, path);
+        let (shared, lock, meta) = lock_directory(disk, path)?;
         let mark = shared.path.join(file_names::CLEAN_SHUTDOWN);
         let clean = shared.read_small(&mark, metadata_files::BYTES_MAX)?;
         let (shutdown, previous_broker_epoch) = match &clean {
@@ -132,16 +126,44 @@ impl LogDirectory {
             shared.sync_dir(&shared.path)?;
         }
         shared.cleaned.load(read_offsets(&shared, file_names::CLEANER_OFFSETS)?);
-        shared.set_checkpoints(Checkpoints {
-            recovery_points: read_offsets(&shared, file_names::RECOVERY_POINTS)?,
-            log_starts: read_offsets(&shared, file_names::LOG_STARTS)?,
-            high_watermarks: read_offsets(&shared, file_names::HIGH_WATERMARKS)?,
-            changed: [false; 3],
-        });
+        load_checkpoints(&shared)?;
+        let replayed = replay::replay(&shared)?;
         let shared = Arc::new(shared);
         let lock = Mutex::new(Some(lock));
         let (manifest, closed) = (Mutex::new(manifest), Mutex::default());
-        Ok(Self { shared, meta, shutdown, previous_broker_epoch, manifest, closed, lock })
+        let journal = OnceLock::new();
+        Ok(Self {
+            shared,
+            meta,
+            shutdown,
+            previous_broker_epoch,
+            manifest,
+            closed,
+            journal,
+            replayed,
+            lock,
+        })
+    }
+
+    /// Replays and removes the journal of a stopped node's log directory, and changes nothing else.
+    /// Afterwards the segments are complete, as Apache Kafka expects them.
+    pub fn recover(disk: Arc<dyn Disk>, path: PathBuf) -> Result<JournalReplay, LogError> {
+        let (shared, _lock, _) = lock_directory(disk, path)?;
+        load_checkpoints(&shared)?;
+        replay::replay(&shared)
+    }
+
+    /// The result of replaying the journal when the directory was opened.
+    pub fn journal_replay(&self) -> &JournalReplay {
+        &self.replayed
+    }
+
+    /// Gives the directory a journal of at most `bytes_max` bytes. `seed` must be random. Returns
+    /// `None` if the system cannot sync a whole volume, which the journal needs for closed files.
+    pub fn start_journal(&self, bytes_max: u64, seed: u64) -> Option<Arc<Journal>> {
+        self.shared.volume.as_ref()?;
+        let new = || Arc::new(Journal::new(Arc::clone(&self.shared), bytes_max, seed));
+        Some(Arc::clone(self.journal.get_or_init(new)))
     }
 
     /// The path of the log directory.
@@ -316,7 +338,10 @@ impl LogDirectory {
         // to a new partition of the same name.
         self.shared.write_checkpoints()?;
         let mut retired = Vec::with_capacity(logs.len());
-        for (log, unique) in logs {
+        for (mut log, unique) in logs {
+            if kind != DirectoryKind::Delete {
+                log.remove_leases(|_| true)?;
+            }
             let partition = log.partition().clone();
             let path = self.path().join(file_names::directory_name(&partition, kind, &unique));
             let from = log.dir().to_owned();
@@ -431,10 +456,41 @@ impl LogDirectory {
     /// and the clean shutdown marker. Call it after closing every log.
     pub fn close_cleanly(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         self.write_checkpoints()?;
+        self.journal.get().map_or(Ok(()), |journal| journal.close())?;
         let fingerprint = self.write_manifest()?;
         let text = metadata_files::encode_clean_shutdown(broker_epoch, fingerprint.as_deref());
         self.shared.replace_file(&self.path().join(file_names::CLEAN_SHUTDOWN), text.as_bytes())
     }
+}
+
+/// Locks a formatted log directory and reads its `meta.properties`.
+fn lock_directory(
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+) -> Result<(DirectoryState, Box<dyn DirectoryLock>, MetaProperties), LogError> {
+    let lock = match disk.lock(&path.join(file_names::LOCK)) {
+        Ok(lock) => lock,
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            return Err(LogError::Locked { path });
+        }
+        Err(error) => return Err(LogError::io("lock", &path)(error)),
+    };
+    let meta =
+        LogDirectory::read_meta(disk.as_ref(), &path)?.ok_or_else(|| LogError::InvalidFile {
+            path: path.join(file_names::META_PROPERTIES),
+            reason: "no such file: the directory is not formatted".to_owned(),
+        })?;
+    Ok((DirectoryState::new(disk, path), lock, meta))
+}
+
+fn load_checkpoints(shared: &DirectoryState) -> Result<(), LogError> {
+    shared.set_checkpoints(Checkpoints {
+        recovery_points: read_offsets(shared, file_names::RECOVERY_POINTS)?,
+        log_starts: read_offsets(shared, file_names::LOG_STARTS)?,
+        high_watermarks: read_offsets(shared, file_names::HIGH_WATERMARKS)?,
+        changed: [false; 3],
+    });
+    Ok(())
 }
 
 fn locked(manifest: &Mutex<Manifest>) -> MutexGuard<'_, Manifest> {

@@ -18,6 +18,7 @@ mod error_reporting_file;
 mod file_names;
 mod free_space;
 mod index;
+mod journal;
 mod log;
 mod meta_properties;
 mod metadata_files;
@@ -36,11 +37,14 @@ pub use directory::{LogDirectory, OpenLog, PartitionDirectory, UndeleteLog};
 pub use epochs::EpochEndOffset;
 pub use error::{AppendError, InvalidIndex, LogError};
 pub use file_names::DirectoryKind;
+pub use journal::replay::JournalReplay;
+pub use journal::{Journal, JournalWrite};
 pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, ExpectedFiles, ExportedSegment, FetchData,
-    FileRange, FlushJob, FlushOutcome, LeaderAppend, LocalSegment, LocalTrim, PartitionLog,
-    ReadBounds, RemoteState, SegmentExport, SegmentRemoval, Shutdown, TimestampOffset,
+    FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment, LocalTrim,
+    PartitionLog, ReadBounds, RemoteState, SegmentExport, SegmentRemoval, Shutdown,
+    TimestampOffset,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

@@ -14,6 +14,7 @@ mod append;
 mod compact;
 mod export;
 mod flush;
+mod journaling;
 mod load;
 mod lookup;
 mod maintenance_deadlines;
@@ -33,12 +34,11 @@ mod timestamps;
 mod truncate;
 mod truncated_segments;
 mod unsynced_writes;
-mod zero_fill;
 
 pub use append::{AppendInfo, LeaderAppend};
 pub use compact::Compactable;
 pub use export::{ExportedSegment, SegmentExport};
-pub use flush::{FlushJob, FlushOutcome};
+pub use flush::{FlushJob, FlushOutcome, JournaledFlush};
 pub(crate) use load::LogSetup;
 pub use load::Shutdown;
 use manifest_entry::LoadOrigin;
@@ -110,7 +110,7 @@ pub struct PartitionLog {
     local_start: Offset,
     high_watermark: Offset,
     log_end: Offset,
-    /// All records below this offset are synced to disk.
+    /// All records below this offset are synced to disk, in their segments or in the journal.
     durable: Offset,
     unsynced: Unsynced,
     names: DirEntrySync,

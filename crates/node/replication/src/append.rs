@@ -5,14 +5,13 @@
 //! it, the high watermark stays below the append until a group commit round has synced it.
 
 use crate::error::PartitionError;
-use crate::fsync_batching::{CommitDemand, Committer};
+use crate::fsync_batching::{CommitDemand, Committer, PreparedFlush, RoundPlan};
 use crate::partition::{AckPolicy, Partition, Settings};
 use crate::state::{CommitSlot, Role, State};
 use keld_env::Monotonic;
-use keld_log::{AppendInfo, AppendOrigin, FlushJob, FlushOutcome, LeaderAppend, PartitionLog};
+use keld_log::{AppendInfo, AppendOrigin, FlushOutcome, LeaderAppend, PartitionLog};
 use keld_record::{BatchHeader, RecordBatch, Validated, validate};
 use keld_types::{InjectedBug, LeaderEpoch, Offset, RequiredAcks};
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
@@ -233,23 +232,25 @@ impl Partition {
         }
     }
 
-    /// Prepares this partition's flush for the next round of disk syncs (group commit) in the log
-    /// directory `dir`. Returns `None` if there is nothing to sync. `is_lone` means that a request
-    /// waits for the round and no other partition is in it.
-    pub(crate) fn prepare_commit(&self, dir: &Path, is_lone: bool) -> Option<FlushJob> {
+    /// Adds this partition's log to a group commit round. Returns `None` if there is nothing to
+    /// sync.
+    pub(crate) fn prepare_commit(&self, round: &mut RoundPlan<'_>) -> Option<PreparedFlush> {
         let mut state = self.state();
-        if state.log.as_ref().is_some_and(|log| log.log_dir() != dir) {
+        if !state.committer.as_ref().is_some_and(|own| Arc::ptr_eq(own, round.committer)) {
             // The replica moved to another log directory and was submitted there.
             return None;
         }
-        state.is_submitted = false;
-        state.bytes_in_round = std::mem::take(&mut state.bytes_appended);
-        let log = state.log.as_mut()?;
-        if is_lone {
-            log.hint_exclusive_flush(self.env.clock.wall_ms());
+        let was_handed_over = std::mem::take(&mut state.was_handed_over);
+        let prepared = state.log.as_mut().map(|log| round.add(log, was_handed_over));
+        if let Some(Ok(Some(PreparedFlush::HandOver(other)))) = &prepared {
+            state.committer = Some(Arc::clone(other));
+            state.was_handed_over = true;
+        } else {
+            state.is_submitted = false;
+            state.bytes_in_round = std::mem::take(&mut state.bytes_appended);
         }
-        match log.prepare_flush() {
-            Ok(Some(job)) => Some(job),
+        match prepared? {
+            Ok(Some(prepared)) => Some(prepared),
             Ok(None) => {
                 state.held_at = None;
                 state.advance_high_watermark();

@@ -1,4 +1,8 @@
-//! Group commit: the partitions of a log directory share rounds of fsyncs, one round at a time.
+//! Group commit: the partitions of a log directory share rounds of disk syncs.
+//!
+//! A directory has two committers that run independently. One writes small appends to the journal
+//! ([`journal_lane`]) and the other syncs segment files ([`segment_syncs`]), so a small append does
+//! not wait for a round of bulk data. A partition belongs to one of them at a time.
 //!
 //! A round takes every queued partition, prepares each under its lock, syncs them all off the
 //! worker threads, completes each under its lock, and then wakes the waiting requests. Appends made
@@ -14,45 +18,32 @@
 //!    └────────────↑
 //! ```
 //!
-//! Invariants: a directory has at most one round in flight, a partition is queued at most once, and
+//! Invariants: a committer has at most one round in flight, a partition is queued at most once, and
 //! the phase is not `Idle` while any partition is queued.
 
+mod journal_lane;
 mod linger;
+mod segment_syncs;
+mod write_cost;
 
 use crate::partition::Partition;
+use journal_lane::{JournalLane, Lane};
 use keld_env::{Env, Monotonic, Volume, Wakeup};
-use keld_log::{FlushJob, FlushOutcome};
+use keld_log::{
+    FlushJob, FlushOutcome, Journal, JournalWrite, JournaledFlush, LogError, PartitionLog,
+};
 use linger::Linger;
+use segment_syncs::SyncCosts;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
-
-/// The number of file syncs at which a round of disk syncs (group commit) syncs the whole file
-/// system volume in one call instead of each file (`docs/adr/0002-group-commit.md`).
-const VOLUME_SYNCS_MIN: usize = 16;
-
-/// The maximum number of concurrent file syncs in one group commit round. The file system lets
-/// concurrent syncs share journal commits.
-const SYNC_THREADS_MAX: usize = 16;
 
 /// The longest that the disk sync of appended records is delayed when no request waits for it. The
 /// sync also starts once `LAZY_BYTES` bytes have been appended.
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
-
-/// The initial estimate of the time that one file sync adds to a group commit round of many syncs.
-const SYNC_COST: Duration = Duration::from_micros(100);
-
-/// The duration below which a sync of the whole file system volume never counts as slow. After a
-/// slow volume sync, the broker syncs individual files for a while instead.
-const VOLUME_COST_MIN: Duration = Duration::from_millis(4);
-
-/// The upper limit of the backoff after slow syncs of the whole file system volume, in rounds of
-/// disk syncs (group commits). During the backoff, each round syncs individual files.
-const VOLUME_BACKOFF_MAX: u32 = 1024;
 
 /// A node's group committers, one per log directory. Each syncs the appends of its directory's
 /// partitions to disk in shared rounds.
@@ -66,7 +57,8 @@ pub struct GroupCommitters {
 #[derive(Debug)]
 pub(crate) struct Committer {
     env: Env,
-    dir: PathBuf,
+    /// This committer's part in using the directory's journal. Unset if there is no journal.
+    lane: OnceLock<Lane>,
     /// The volume of the log directory, through which all its files can be synced in one call.
     /// `None` where volumes cannot be synced as a whole.
     volume: Option<Arc<dyn Volume>>,
@@ -80,20 +72,6 @@ pub(crate) struct Committer {
     /// Decides how long a group commit round waits for further appends before it syncs. Only the
     /// round in flight uses it.
     linger: Mutex<Linger>,
-}
-
-/// The measured durations of disk syncs, used to choose between syncing each file and syncing the
-/// whole file system volume. A volume sync also writes other processes' dirty data, so it can be
-/// the slower choice.
-#[derive(Debug)]
-struct SyncCosts {
-    /// The moving average of the time that one file sync adds to a group commit round of many
-    /// syncs.
-    of_sync: Duration,
-    /// The number of group commit rounds left before a sync of the whole volume is tried again. It
-    /// is set to `next_backoff` after a slow volume sync.
-    backoff: u32,
-    next_backoff: u32,
 }
 
 #[derive(Debug, Default)]
@@ -110,6 +88,8 @@ struct Queue {
     /// Whether a timer thread is running for a delayed disk sync. When the timer fires, the thread
     /// starts a round of disk syncs if partitions are still queued and no round is running.
     has_sleeper: bool,
+    /// When the last round ended.
+    last_round: Monotonic,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -132,23 +112,21 @@ pub(crate) struct CommitDemand {
     pub(crate) is_awaited: bool,
 }
 
-/// A group commit round whose syncs run on several threads.
-struct Round {
-    committer: Arc<Committer>,
-    begun: Monotonic,
-    syncs: usize,
-    appends: usize,
-    parts: Vec<Mutex<SyncShard>>,
-    /// The number of threads in this group commit round that have not finished syncing their
-    /// partitions.
-    left: AtomicUsize,
+/// A group commit round that is being prepared, to which each queued partition adds its log.
+pub(crate) struct RoundPlan<'a> {
+    pub(crate) committer: &'a Arc<Committer>,
+    /// The journal record under construction, if this is a round of the journal's committer.
+    record: Option<JournalWrite<'a>>,
 }
 
-/// The partitions that one thread of a group commit round syncs, one after another.
-#[derive(Default)]
-struct SyncShard {
-    jobs: Vec<(Arc<Partition>, FlushJob)>,
-    outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
+/// The way in which a group commit round deals with one partition's log.
+pub(crate) enum PreparedFlush {
+    /// The log's new bytes are in the round's journal record.
+    Journaled(JournaledFlush),
+    /// The round syncs the log's files.
+    Sync(Box<FlushJob>),
+    /// The partition must be queued with the log directory's other committer.
+    HandOver(Arc<Committer>),
 }
 
 impl GroupCommitters {
@@ -175,29 +153,50 @@ impl GroupCommitters {
                 "cannot sync the whole volume; syncing each file instead"
             );
         });
-        let committer = Arc::new(Committer {
-            env: self.env.clone(),
-            dir: dir.to_owned(),
-            volume: volume.ok(),
-            queue: Mutex::default(),
-            bell: self.env.spawn.bell(),
-            costs: Mutex::new(SyncCosts::default()),
-            linger: Mutex::default(),
-        });
+        let committer = Committer::new(&self.env, volume.ok());
         by_dir.insert(dir.to_owned(), Arc::clone(&committer));
         committer
     }
+
+    /// Lets the partitions in the log directory of `journal` commit small appends through it.
+    pub fn use_journal(&self, journal: Arc<Journal>) {
+        let segments = self.of(journal.log_dir());
+        JournalLane::start(&segments, Committer::new(&self.env, None), journal);
+    }
+
+    /// Returns, for each log directory, the typical duration of one round of disk syncs (group
+    /// commit), from the round's first sync to its completion. It is that of the directory's
+    /// committer that ran last.
+    pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
+        let of = |(dir, segments): (&PathBuf, &Arc<Committer>)| {
+            let journal = segments.lane.get().and_then(Lane::other);
+            let last_round = |committer: &Committer| locked(&committer.queue).last_round;
+            let journal = journal.filter(|journal| last_round(journal) > last_round(segments));
+            let round = locked(&journal.as_ref().unwrap_or(segments).linger).round();
+            (dir.clone(), round)
+        };
+        locked(&self.by_dir).iter().map(of).collect()
+    }
 }
 
-impl GroupCommitters {
-    /// Returns, for each log directory, the typical duration of one round of disk syncs (group
-    /// commit), from the round's first sync to its completion.
-    pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
-        let by_dir = locked(&self.by_dir);
-        let of = |(dir, committer): (&PathBuf, &Arc<Committer>)| {
-            (dir.clone(), locked(&committer.linger).round())
-        };
-        by_dir.iter().map(of).collect()
+impl RoundPlan<'_> {
+    /// Adds a log to the round. Returns `None` if it has nothing to flush. `was_handed_over` means
+    /// that the other committer has just declined the log.
+    pub(crate) fn add(
+        &mut self,
+        log: &mut PartitionLog,
+        was_handed_over: bool,
+    ) -> Result<Option<PreparedFlush>, LogError> {
+        match (self.committer.lane.get(), &mut self.record) {
+            (Some(lane), Some(record)) => return Ok(lane.journal_or_hand_over(log, record)),
+            (Some(lane), None) => {
+                if let Some(other) = lane.offer(log, was_handed_over) {
+                    return Ok(Some(PreparedFlush::HandOver(other)));
+                }
+            }
+            (None, _) => {}
+        }
+        Ok(log.prepare_flush()?.map(|job| PreparedFlush::Sync(Box::new(job))))
     }
 }
 
@@ -206,6 +205,18 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Committer {
+    fn new(env: &Env, volume: Option<Arc<dyn Volume>>) -> Arc<Self> {
+        Arc::new(Self {
+            env: env.clone(),
+            lane: OnceLock::new(),
+            volume,
+            queue: Mutex::default(),
+            bell: env.spawn.bell(),
+            costs: Mutex::default(),
+            linger: Mutex::default(),
+        })
+    }
+
     /// Queues a partition and its appends for the next group commit round. Pass `None` as the
     /// partition if it is already queued.
     pub(crate) fn submit(
@@ -301,15 +312,31 @@ impl Committer {
             let mut queue = locked(&self.queue);
             (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.demand))
         };
-        let is_lone = demand.is_awaited && partitions.len() == 1;
-        let jobs: Vec<_> = partitions
-            .into_iter()
-            .filter_map(|partition| {
-                let job = partition.prepare_commit(&self.dir, is_lone)?;
-                Some((partition, job))
-            })
-            .collect();
-        self.sync(jobs, demand.appends)
+        let record = self.lane.get().and_then(Lane::begin_record);
+        let mut plan = RoundPlan { committer: self, record };
+        let (mut journaled, mut jobs, mut handed_over) = (Vec::new(), Vec::new(), Vec::new());
+        for partition in partitions {
+            match partition.prepare_commit(&mut plan) {
+                Some(PreparedFlush::Journaled(flush)) => journaled.push((partition, flush)),
+                Some(PreparedFlush::Sync(job)) => jobs.push((partition, *job)),
+                Some(PreparedFlush::HandOver(other)) => handed_over.push((partition, other)),
+                None => {}
+            }
+        }
+        let appends = demand.appends.saturating_sub(handed_over.len());
+        for (partition, other) in handed_over {
+            // The appends have had their delay here, so the other committer starts at once.
+            let demand = CommitDemand { appends: 1, bytes: LAZY_BYTES, ..demand };
+            other.submit(Some(partition), demand);
+        }
+        if let Some((lane, record)) = self.lane.get().zip(plan.record) {
+            let begun = self.env.clock.monotonic();
+            let result = lane.write_record(record);
+            let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
+            self.complete(journaled.into_iter().map(done).collect(), appends, begun);
+            return true;
+        }
+        self.sync(jobs, appends)
     }
 
     /// Briefly delays a round of disk syncs (group commit), so that clients that were acknowledged
@@ -348,54 +375,6 @@ impl Committer {
         }
     }
 
-    /// Runs the flush jobs of a group commit round and completes the round. Returns `false` if
-    /// other threads are still running some of the jobs.
-    fn sync(self: &Arc<Self>, jobs: Vec<(Arc<Partition>, FlushJob)>, appends: usize) -> bool {
-        let syncs: usize = jobs.iter().map(|(_, job)| job.syncs()).sum();
-        let begun = self.env.clock.monotonic();
-        let prefers_volume = locked(&self.costs).prefers_volume(syncs);
-        if let Some(volume) = self.volume.as_ref().filter(|_| prefers_volume) {
-            let result = volume.sync();
-            locked(&self.costs).note_volume(self.env.clock.monotonic() - begun, syncs);
-            let done = |(partition, job): (Arc<Partition>, FlushJob)| {
-                (partition, job.synced_with_volume(&result))
-            };
-            self.complete(jobs.into_iter().map(done).collect(), appends, begun);
-            return true;
-        }
-        let threads = jobs.len().min(SYNC_THREADS_MAX);
-        if threads <= 1 {
-            let done = |(partition, job): (Arc<Partition>, FlushJob)| (partition, job.run());
-            self.complete(jobs.into_iter().map(done).collect(), appends, begun);
-            return true;
-        }
-        let mut parts: Vec<SyncShard> = Vec::new();
-        parts.resize_with(threads, SyncShard::default);
-        for (index, job) in jobs.into_iter().enumerate() {
-            if let Some(part) = parts.get_mut(index % threads) {
-                part.jobs.push(job);
-            }
-        }
-        let round = Arc::new(Round {
-            committer: Arc::clone(self),
-            begun,
-            syncs,
-            appends,
-            left: AtomicUsize::new(parts.len()),
-            parts: parts.into_iter().map(Mutex::new).collect(),
-        });
-        for index in 1..threads {
-            let round = Arc::clone(&round);
-            let work = move || {
-                if round.sync(index) {
-                    Arc::clone(&round.committer).run_due_rounds();
-                }
-            };
-            self.env.spawn.urgent("commit", Box::new(work));
-        }
-        round.sync(0)
-    }
-
     /// Ends a round of disk syncs (group commit): applies each partition's sync result, then wakes
     /// the requests that waited for the syncs.
     fn complete(
@@ -406,15 +385,21 @@ impl Committer {
     ) {
         let now_ms = self.env.clock.wall_ms();
         let mut woken: Vec<Waker> = Vec::new();
+        let has_synced = !outcomes.is_empty();
         for (partition, outcome) in outcomes {
             partition.complete_commit(outcome, now_ms, &mut woken);
         }
-        locked(&self.linger).note_round(self.env.clock.monotonic() - begun);
+        let now = self.env.clock.monotonic();
+        if has_synced {
+            locked(&self.linger).note_round(now - begun);
+        }
         {
             let mut queue = locked(&self.queue);
+            queue.last_round = now;
             queue.expected = appends + queue.demand.appends;
         }
         woken.into_iter().for_each(Waker::wake);
+        self.lane.get().into_iter().for_each(Lane::schedule_maintenance);
     }
 }
 
@@ -428,65 +413,6 @@ impl Queue {
     /// Whether the next group commit round must begin now.
     fn is_due(&self) -> bool {
         self.demand.is_awaited || self.demand.bytes >= LAZY_BYTES
-    }
-}
-
-impl Default for SyncCosts {
-    fn default() -> Self {
-        Self { of_sync: SYNC_COST, backoff: 0, next_backoff: 1 }
-    }
-}
-
-impl SyncCosts {
-    /// Whether a group commit round that needs `syncs` file syncs should sync the whole volume
-    /// instead.
-    fn prefers_volume(&mut self, syncs: usize) -> bool {
-        if syncs < VOLUME_SYNCS_MIN {
-            return false;
-        }
-        let may = self.backoff == 0;
-        self.backoff = self.backoff.saturating_sub(1);
-        may
-    }
-
-    /// Records how long one sync of the whole file system volume took, where `syncs` file syncs
-    /// would otherwise have been needed. If it was slow, the next rounds sync individual files.
-    fn note_volume(&mut self, took: Duration, syncs: usize) {
-        let each = self.of_sync.saturating_mul(u32::try_from(syncs).unwrap_or(u32::MAX));
-        if took > each.saturating_mul(2).max(VOLUME_COST_MIN) {
-            self.backoff = self.next_backoff;
-            self.next_backoff = (self.next_backoff * 2).min(VOLUME_BACKOFF_MAX);
-        } else {
-            self.next_backoff = (self.next_backoff / 2).max(1);
-        }
-    }
-
-    /// Records the total duration of `syncs` file syncs.
-    fn note_each(&mut self, took: Duration, syncs: usize) {
-        let each = took / u32::try_from(syncs).unwrap_or(u32::MAX).max(1);
-        self.of_sync = (self.of_sync * 7 + each) / 8;
-    }
-}
-
-impl Round {
-    /// Syncs one thread's share (number `index`) of the partitions in a round of disk syncs.
-    /// Returns `true` if this thread was the last to finish, so that the round is complete.
-    fn sync(&self, index: usize) -> bool {
-        if let Some(part) = self.parts.get(index) {
-            let mut part = locked(part);
-            let jobs = std::mem::take(&mut part.jobs);
-            part.outcomes = jobs.into_iter().map(|(held, job)| (held, job.run())).collect();
-        }
-        if self.left.fetch_sub(1, Ordering::AcqRel) > 1 {
-            return false;
-        }
-        let committer = &self.committer;
-        locked(&committer.costs)
-            .note_each(committer.env.clock.monotonic() - self.begun, self.syncs);
-        let outcomes = |part: &Mutex<SyncShard>| std::mem::take(&mut locked(part).outcomes);
-        let outcomes = self.parts.iter().flat_map(outcomes).collect();
-        committer.complete(outcomes, self.appends, self.begun);
-        true
     }
 }
 

@@ -144,6 +144,7 @@ impl Partition {
             acknowledged_end: Offset::ZERO,
             committer,
             is_submitted: false,
+            was_handed_over: false,
             bytes_appended: 0,
             bytes_in_round: 0,
             waiters: Waiters::default(),

@@ -94,6 +94,8 @@ pub(crate) struct State {
     pub(crate) committer: Option<Arc<Committer>>,
     /// Whether the partition is queued for the next group commit round.
     pub(crate) is_submitted: bool,
+    /// Whether the log directory's other committer queued the partition with the current one.
+    pub(crate) was_handed_over: bool,
     /// The bytes appended to the log since the partition's last disk sync was started.
     /// `bytes_in_round` counts the bytes that become readable when that sync completes.
     pub(crate) bytes_appended: usize,

@@ -191,6 +191,8 @@ impl DataPlane {
         ));
         let schemas = Arc::new(SchemaRules::default());
         let committers = GroupCommitters::new(base.node_context.env.clone());
+        let journals = logs.start_journals(base.node_context.config().log.journal_bytes);
+        journals.into_iter().for_each(|journal| committers.use_journal(journal));
         let manager = |remote| TieringManager::new(remote, &partitions, &base.quorum);
         let tiering = base.remote.as_ref().map(manager);
         let tiering_status = Arc::new(StatusSource {

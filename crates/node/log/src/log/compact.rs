@@ -225,6 +225,9 @@ impl PartitionLog {
         if found.first_dirty >= end {
             return Ok(None);
         }
+        // The swap syncs the directory, and so this removal, before it replaces a segment.
+        let removed = self.remove_leases(|base| base < end);
+        self.note(removed)?;
         let bases: Vec<Offset> = self.segments.keys().copied().collect();
         let mut sources = Vec::new();
         for (index, base) in bases.iter().enumerate() {

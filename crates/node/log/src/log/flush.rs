@@ -9,6 +9,7 @@ use crate::directory_state::DirectoryState;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::index::Index;
+use crate::journal::JournalWrite;
 use crate::segment::Segment;
 use keld_env::{File, OpenMode};
 use keld_types::{InjectedBug, Offset};
@@ -31,13 +32,7 @@ pub struct FlushJob {
     /// pending flush job holds no file descriptors for them.
     metadata_files: SmallVec<[PathBuf; 2]>,
     dirs: SmallVec<[PathBuf; 2]>,
-    /// Base offsets of the sealed (no longer active) segments that this flush syncs.
-    sealed: SmallVec<[Offset; 4]>,
-    names: u64,
-    small: u64,
-    end: Offset,
-    truncations: u64,
-    log_dir: PathBuf,
+    scope: FlushScope,
 }
 
 /// The result of a [`FlushJob`], to be passed to [`PartitionLog::complete_flush`].
@@ -45,19 +40,47 @@ pub struct FlushJob {
 #[must_use = "the log learns what is durable only from this"]
 pub struct FlushOutcome {
     result: Result<(), LogError>,
+    shared: Arc<DirectoryState>,
+    scope: FlushScope,
+}
+
+/// A flush whose bytes were added to a journal record. It is complete once that record is written.
+#[derive(Debug)]
+pub struct JournaledFlush {
+    shared: Arc<DirectoryState>,
+    scope: FlushScope,
+}
+
+/// The state of a log when a flush was prepared, which is durable once the flush has succeeded.
+#[derive(Debug)]
+struct FlushScope {
     /// Base offsets of the sealed (no longer active) segments that this flush syncs.
     sealed: SmallVec<[Offset; 4]>,
+    /// The counts of changes to directory entries and to metadata files.
     names: u64,
-    small: u64,
+    metadata_writes: u64,
     end: Offset,
+    /// The active segment's base offset and size.
+    end_position: (Offset, u64),
     truncations: u64,
-    log_dir: PathBuf,
+}
+
+impl JournaledFlush {
+    /// Completes the flush with the `result` of [`JournalWrite::write`].
+    pub fn finish(self, result: &Result<(), LogError>) -> FlushOutcome {
+        let Self { shared, scope } = self;
+        let result = match result {
+            Ok(()) => Ok(()),
+            Err(_) => Err(LogError::Offline { path: shared.path.clone() }),
+        };
+        FlushOutcome { result, shared, scope }
+    }
 }
 
 impl FlushOutcome {
     /// The log directory that was flushed.
     pub fn log_dir(&self) -> &Path {
-        &self.log_dir
+        &self.shared.path
     }
 }
 
@@ -69,8 +92,7 @@ impl FlushJob {
             return self.synced_with_volume(&result);
         }
         let result = self.sync();
-        let Self { sealed, names, small, end, truncations, log_dir, .. } = self;
-        FlushOutcome { result, sealed, names, small, end, truncations, log_dir }
+        FlushOutcome { result, shared: self.shared, scope: self.scope }
     }
 
     /// The number of fsync calls that this flush of a partition log needs.
@@ -94,11 +116,10 @@ impl FlushJob {
             Ok(()) => Ok(()),
             Err(error) => {
                 let error = io::Error::new(error.kind(), error.to_string());
-                Err(self.shared.failure("sync", &self.log_dir, error))
+                Err(self.shared.failure("sync", &self.shared.path, error))
             }
         };
-        let Self { sealed, names, small, end, truncations, log_dir, .. } = self;
-        FlushOutcome { result, sealed, names, small, end, truncations, log_dir }
+        FlushOutcome { result, shared: self.shared, scope: self.scope }
     }
 
     fn sync(&self) -> Result<(), LogError> {
@@ -149,9 +170,15 @@ impl PartitionLog {
         job
     }
 
-    fn flush_job(&mut self) -> Result<Option<FlushJob>, LogError> {
+    /// Whether the log has records or rolled segments that are not durable. A damaged log is never
+    /// flushed.
+    pub fn needs_flush(&self) -> bool {
         let is_durable = self.durable >= self.log_end && self.unsynced.sealed.is_empty();
-        if is_durable || !self.damaged.is_empty() {
+        !is_durable && self.damaged.is_empty()
+    }
+
+    fn flush_job(&mut self) -> Result<Option<FlushJob>, LogError> {
+        if !self.needs_flush() {
             return Ok(None);
         }
         let mut files = SmallVec::new();
@@ -192,13 +219,30 @@ impl PartitionLog {
             needs_volume: self.unsynced.was_closed_unsynced,
             metadata_files,
             dirs,
+            scope: self.flush_scope(),
+        }))
+    }
+
+    /// Adds the log's unsynced bytes to a journal record, instead of preparing a flush job. Returns
+    /// `None` if the log does not qualify ([`journal_bytes`](Self::journal_bytes)), has no journal
+    /// lease, or the record has no room.
+    pub fn prepare_journaled(&mut self, write: &mut JournalWrite<'_>) -> Option<JournaledFlush> {
+        self.add_to_journal(write).then(|| {
+            self.unsynced.needs_flush_retry = false;
+            JournaledFlush { shared: Arc::clone(&self.shared), scope: self.flush_scope() }
+        })
+    }
+
+    fn flush_scope(&self) -> FlushScope {
+        let base = self.active_base();
+        FlushScope {
             sealed: self.unsynced.sealed.iter().map(|held| held.base_offset).collect(),
             names: self.names.inside.made,
-            small: self.metadata_files.writes.made,
+            metadata_writes: self.metadata_files.writes.made,
             end: self.log_end,
+            end_position: (base, self.segment_size(base)),
             truncations: self.truncations,
-            log_dir: self.shared.path.clone(),
-        }))
+        }
     }
 
     /// Adds the active segment's transaction index to the flush, because recovery will not rebuild
@@ -247,7 +291,7 @@ impl PartitionLog {
         outcome: FlushOutcome,
         now_ms: i64,
     ) -> Result<Offset, LogError> {
-        if outcome.log_dir != self.shared.path {
+        if outcome.log_dir() != self.shared.path {
             // The replica moved to another log directory, so the outcome does not apply to this
             // log.
             return Ok(self.durable);
@@ -264,16 +308,22 @@ impl PartitionLog {
             return Err(error);
         }
         // Changes made during the sync are left for the next flush.
-        self.names.inside.note_synced_to(outcome.names);
-        self.metadata_files.writes.note_synced_to(outcome.small);
+        let scope = outcome.scope;
+        self.names.inside.note_synced_to(scope.names);
+        self.metadata_files.writes.note_synced_to(scope.metadata_writes);
         self.names.is_own_unsynced = false;
-        if outcome.truncations == self.truncations {
-            self.durable = self.durable.max(outcome.end);
+        if scope.truncations == self.truncations {
+            self.durable = self.durable.max(scope.end);
+            let position = &mut self.unsynced.durable_position;
+            *position = (*position).max(Some(scope.end_position));
             if self.durable == self.log_end {
                 self.unsynced.has_writes = false;
                 self.unsynced.was_closed_unsynced = false;
             }
-            self.unsynced.sealed.retain(|held| !outcome.sealed.contains(&held.base_offset));
+            // A lease that cannot be removed now is removed before it could do harm.
+            let removed = self.remove_rolled_leases(&scope.sealed);
+            self.note(removed).ok();
+            self.unsynced.sealed.retain(|held| !scope.sealed.contains(&held.base_offset));
             self.unsynced.since_ms = (self.durable < self.log_end).then_some(now_ms);
         }
         Ok(self.durable)
@@ -303,6 +353,7 @@ impl PartitionLog {
             .map(|file| (file, self.dir.to_path_buf()))
             .collect();
         self.flush(now_ms)?;
+        self.remove_leases(|_| true)?;
         for path in self.unsynced_small_files() {
             self.shared.sync_file(&path)?;
         }
@@ -326,6 +377,9 @@ impl PartitionLog {
     /// Marks the log as durable after [`prepare_close`](Self::prepare_close) and a volume sync. The
     /// log must not be used afterwards.
     pub fn complete_close(&mut self) {
+        self.note_journal_unneeded();
+        // A lease file that remains is harmless, because the log's next load removes it.
+        self.remove_leases(|_| true).ok();
         if self.damaged.is_empty() {
             self.durable = self.log_end;
             self.unsynced.has_writes = false;
@@ -349,6 +403,7 @@ impl PartitionLog {
             && self.durable == self.log_end
             && super::retention::locked(&self.removed).is_empty()
             && self.unsynced.sealed.is_empty()
+            && self.unsynced.leases.is_empty()
             && !self.is_active_loaded()
     }
 
@@ -368,7 +423,7 @@ impl PartitionLog {
         self.interrupt_compaction()?;
         self.write_partition_metadata()?;
         self.delete_due_files(i64::MAX)?;
-        let mut files: SmallVec<_> = self.remove_zeros()?.into_iter().collect();
+        let mut files = SmallVec::new();
         // An index that was never loaded is unchanged since the last clean shutdown.
         if !self.damaged.is_empty() || !self.is_active_loaded() {
             return Ok(files);
@@ -404,12 +459,11 @@ impl PartitionLog {
     /// call. Returns whether the caller should call again even if no append follows.
     pub fn close_idle_file(&mut self) -> bool {
         let was_idle = std::mem::replace(&mut self.is_idle, true);
+        if self.depends_on_journal() {
+            // The journal's background sync needs the open file.
+            return true;
+        }
         if was_idle && self.durable == self.log_end {
-            if self.has_zeros() && self.check_usable().is_ok() {
-                // On failure, the next roll or shutdown retries.
-                let removed = self.remove_zeros();
-                self.note(removed).ok();
-            }
             self.active_file.close();
         }
         !was_idle

@@ -9,6 +9,7 @@ use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::{self, FileMark, SegmentFile};
 use crate::index::{self, OffsetEntry};
+use crate::journal::lease::LeaseId;
 use crate::metadata_files;
 use crate::segment::Segment;
 use crate::segment_scan::{HeaderScan, scan_window};
@@ -166,6 +167,12 @@ impl PartitionLog {
     /// Completes or rolls back an interrupted compaction, then lists segments and snapshots.
     fn load_segments(&mut self, now_ms: i64) -> Result<(), LogError> {
         let mut files = self.list_files()?;
+        // The journal was replayed and removed, so these leases need no durable removal.
+        for lease in files.iter().copied().filter_map(LeaseId::of_file) {
+            self.shared.remove_if_there(&lease.path(&self.dir))?;
+            self.names.inside.made += 1;
+        }
+        files.retain(|file| LeaseId::of_file(*file).is_none());
         if files.iter().any(|(_, _, mark)| *mark != FileMark::None) {
             self.clear_leftovers(&files)?;
             files = self.list_files()?;

@@ -137,8 +137,7 @@ impl PartitionLog {
         let path = SegmentFile::Log.path(&self.dir, base);
         let found = file.len().map_err(|error| self.shared.failure("stat", &path, error))?;
         let expected = self.segment_size(base);
-        let ends_in_zeros = found > expected && base == self.active_base() && self.has_zeros();
-        if found == expected || ends_in_zeros {
+        if found == expected {
             return Ok(());
         }
         self.origin.is_suspect = true;

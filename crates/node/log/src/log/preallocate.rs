@@ -5,8 +5,6 @@
 //! no extra space. Unused space is released when the segment is sealed, even after a crash.
 
 use super::PartitionLog;
-use super::zero_fill::ZeroFill;
-use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use keld_env::File;
@@ -27,21 +25,13 @@ pub(super) struct Preallocation {
     appended: u64,
     /// The file position up to which disk space is preallocated, or 0 if none is.
     until: u64,
-    /// Tracks how much of the preallocated space is filled with zeros, which speeds up small
-    /// fsyncs.
-    pub(super) zeros: ZeroFill,
 }
 
 impl Preallocation {
     /// Whether disk space preallocation is being tracked for the segment at `base`. If so, this
     /// process has appended to that segment.
-    pub(super) fn is_of(&self, base: Offset) -> bool {
+    fn is_of(&self, base: Offset) -> bool {
         self.base == Some(base)
-    }
-
-    /// Returns the position in the active segment's file up to which disk space is preallocated.
-    pub(super) fn taken(&self, config: &LogConfig) -> u64 {
-        if config.preallocate { config.segment_bytes } else { self.until }
     }
 }
 
@@ -73,13 +63,11 @@ impl PartitionLog {
         base: Offset,
         size: u64,
     ) -> Result<(), LogError> {
-        let Preallocation { until, zeros, .. } = &self.preallocation;
-        if self.preallocation.is_of(base) && (*until > size || zeros.extends_past(size)) {
+        if self.preallocation.is_of(base) && self.preallocation.until > size {
             file.truncate(size).map_err(|error| {
                 self.shared.failure("truncate", &SegmentFile::Log.path(&self.dir, base), error)
             })?;
             (self.preallocation.appended, self.preallocation.until) = (0, 0);
-            self.preallocation.zeros.note_cut();
         }
         Ok(())
     }

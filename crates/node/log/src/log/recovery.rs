@@ -394,7 +394,6 @@ impl PartitionLog {
         let file = self.log_file(base)?;
         let path = SegmentFile::Log.path(&self.dir, base);
         file.truncate(length).map_err(|error| self.shared.failure("truncate", &path, error))?;
-        self.preallocation.zeros.note_cut();
         file.sync_data().map_err(|error| self.shared.failure("sync", &path, error))
     }
 

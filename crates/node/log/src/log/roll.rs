@@ -136,11 +136,6 @@ impl PartitionLog {
         self.sync_names()?;
         let old_file = self.active_log()?;
         self.release_preallocated(old_file.as_ref(), old_base, self.segment_size(old_base))?;
-        if let Some(file) = self.remove_zeros()? {
-            // Recovery may start at the new segment and would then trust this one's length.
-            let path = SegmentFile::Log.path(&self.dir, old_base);
-            file.sync_data().map_err(|error| self.shared.failure("sync", &path, error))?;
-        }
         let new_file = self.create_segment_file(base)?;
         let mut others = self.seal(old_base)?;
         others.extend(self.write_snapshot(base)?);

@@ -36,6 +36,7 @@ impl PartitionLog {
         );
         self.truncations += 1;
         self.origin.is_unchanged = false;
+        self.revoke_leases()?;
         // Finish pending renames first, because a new segment may reuse a removed one's base
         // offset.
         self.removal().run()?;
@@ -189,6 +190,7 @@ impl PartitionLog {
     /// caller must then call `start_first_segment`.
     pub(super) fn clear(&mut self, offset: Offset) -> Result<(), LogError> {
         self.origin.is_unchanged = false;
+        self.revoke_leases()?;
         self.removal().run()?;
         self.lower_recovery_point(Offset::ZERO)?;
         self.drop_segments_from(Offset::ZERO)?;

@@ -1,5 +1,6 @@
 //! Tracks what a log has written but not synced: segments, directory entries and metadata files.
 
+use crate::journal::lease::Lease;
 use keld_env::File;
 use keld_types::Offset;
 use smallvec::SmallVec;
@@ -19,6 +20,11 @@ pub(super) struct Unsynced {
     pub(super) needs_flush_retry: bool,
     /// When the oldest record that is not durable was appended.
     pub(super) since_ms: Option<i64>,
+    /// The base offset of the segment in which the last flush ended, and the file position there.
+    /// `None` before the first flush and after a truncation.
+    pub(super) durable_position: Option<(Offset, u64)>,
+    /// The journal leases of the log's segments, oldest first.
+    pub(super) leases: Vec<Arc<Lease>>,
 }
 
 /// The files of a rolled (no longer active) segment that must be synced before its records count as

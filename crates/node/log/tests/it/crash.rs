@@ -5,6 +5,7 @@
 //! appended at its offset in a single lineage, the epochs and producer state match the records, and
 //! the log accepts new appends.
 
+use crate::journal::{commit, start_journal};
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
 use keld_log::{LogConfig, LogDirectory, PartitionLog, SegmentRemoval};
@@ -54,6 +55,8 @@ struct Workload {
     leader_epoch: i32,
     sequences: BTreeMap<i64, (i16, i32)>,
     counter: u32,
+    /// The number of commits that went through the journal.
+    journaled: usize,
 }
 
 impl Workload {
@@ -147,10 +150,11 @@ fn batch_starts(log: &mut PartitionLog) -> Vec<Offset> {
 }
 
 /// Runs `steps` random log operations from `seed`. After each one, records the log's expected state
-/// and the number of disk operations so far.
-fn run(seed: u64, steps: u32) -> Workload {
+/// and the number of disk operations so far. With `uses_journal`, most appends are committed at
+/// once, through the journal if the log qualifies.
+fn run(seed: u64, steps: u32, uses_journal: bool) -> Workload {
     let config = LogConfig {
-        segment_bytes: 2500,
+        segment_bytes: if uses_journal { 9000 } else { 2500 },
         index_interval_bytes: 300,
         file_delete_delay_ms: 0,
         retention_ms: -1,
@@ -161,6 +165,7 @@ fn run(seed: u64, steps: u32) -> Workload {
     disk.record();
     let mut directory = open_directory(&disk);
     let mut log = open_log(&directory, &config).unwrap();
+    let mut journal = uses_journal.then(|| start_journal(&directory, seed));
     let mut work = Workload {
         disk,
         config,
@@ -170,12 +175,19 @@ fn run(seed: u64, steps: u32) -> Workload {
         leader_epoch: 0,
         sequences: BTreeMap::new(),
         counter: 0,
+        journaled: 0,
     };
     let mut rng = Rng(seed);
     let mut removal: Option<SegmentRemoval> = None;
     for _ in 0..steps {
         match rng.roll(32) {
-            0..=15 => work.append(&mut log, &mut rng),
+            0..=15 => {
+                work.append(&mut log, &mut rng);
+                if let Some(journal) = journal.as_ref().filter(|_| rng.roll(8) > 0) {
+                    work.journaled += usize::from(commit(&mut log, journal));
+                    work.current.flushed = log.log_end_offset().get();
+                }
+            }
             16..=20 => {
                 let durable = log.flush(NOW).unwrap();
                 assert_eq!(durable, log.log_end_offset());
@@ -247,6 +259,7 @@ fn run(seed: u64, steps: u32) -> Workload {
                 drop(directory);
                 directory = open_directory(&work.disk);
                 log = open_log(&directory, &work.config).unwrap();
+                journal = journal.map(|_| start_journal(&directory, rng.roll(1 << 30)));
             }
             30 if rng.roll(4) == 0 => {
                 let start = log.log_end_offset() + rng.roll(3) as i64;
@@ -374,31 +387,77 @@ fn go_on(
     assert_eq!(records.last().unwrap().value.as_deref(), Some(&b"after"[..]), "{context}");
 }
 
+/// Checks every crash state of a workload, and returns their number.
+fn check_every_state(work: &Workload, seed: u64) -> u32 {
+    let mut states = 0;
+    let recorded = work.disk.recorded();
+    for changes in 0..=recorded {
+        let mut crashes = vec![Crash::Killed, Crash::PowerLossAll];
+        crashes.extend((0..5).map(|n| Crash::PowerLoss { seed: seed * 1000 + n }));
+        let unsynced = work.disk.crashed_at(changes, Crash::Killed).unwrap().unsynced();
+        // Keep only one operation, or drop only one.
+        for one in 0..unsynced.min(4) {
+            let only = (0..unsynced).map(|n| n == unsynced - 1 - one).collect();
+            let all_but = (0..unsynced).map(|n| n != unsynced - 1 - one).collect();
+            crashes.extend([Crash::Keep(only), Crash::Keep(all_but)]);
+        }
+        for crash in crashes {
+            let context = format!("seed {seed}, {changes} of {recorded} changes, {crash:?}");
+            let disk = work.disk.crashed_at(changes, crash).unwrap();
+            check(work, changes, &disk, &context);
+            states += 1;
+        }
+    }
+    states
+}
+
 #[test]
 fn every_state_a_crash_can_leave_is_recovered() {
-    let mut states = 0u32;
     let seeds = [1, 2, 3, 4];
-    for seed in seeds {
-        let work = run(seed, 120);
-        let recorded = work.disk.recorded();
-        for changes in 0..=recorded {
-            let mut crashes = vec![Crash::Killed, Crash::PowerLossAll];
-            crashes.extend((0..5).map(|n| Crash::PowerLoss { seed: seed * 1000 + n }));
-            let unsynced = work.disk.crashed_at(changes, Crash::Killed).unwrap().unsynced();
-            // Keep only one operation, or drop only one.
-            for one in 0..unsynced.min(4) {
-                let only = (0..unsynced).map(|n| n == unsynced - 1 - one).collect();
-                let all_but = (0..unsynced).map(|n| n != unsynced - 1 - one).collect();
-                crashes.extend([Crash::Keep(only), Crash::Keep(all_but)]);
-            }
-            for crash in crashes {
-                let context = format!("seed {seed}, {changes} of {recorded} changes, {crash:?}");
-                let disk = work.disk.crashed_at(changes, crash).unwrap();
-                check(&work, changes, &disk, &context);
-                states += 1;
+    let states: u32 =
+        seeds.map(|seed| check_every_state(&run(seed, 120, false), seed)).iter().sum();
+    println!("crash enumeration: seeds {seeds:?}, {states} states");
+    assert!(states >= 10_000, "only {states} states");
+}
+
+#[test]
+fn every_state_a_crash_can_leave_with_the_journal_is_recovered() {
+    for seed in [5, 6] {
+        let work = run(seed, 220, true);
+        assert!(work.journaled > 32, "seed {seed}: {} journaled commits", work.journaled);
+        let states = check_every_state(&work, seed);
+        println!("seed {seed}: {} journaled commits, {states} states", work.journaled);
+    }
+}
+
+#[test]
+fn every_crash_during_a_journal_replay_is_recovered() {
+    let work = run(7, 120, true);
+    let mut replays = 0;
+    for known in &work.known {
+        for first in [Crash::Killed, Crash::PowerLossAll, Crash::PowerLoss { seed: 7 }] {
+            let replaying = work.disk.crashed_at(known.changes, first.clone()).unwrap();
+            replaying.record();
+            let directory = open_directory(&replaying);
+            replays += usize::from(directory.journal_replay().restored_bytes > 0);
+            drop(open_log(&directory, &work.config).unwrap());
+            for changes in 0..=replaying.recorded() {
+                for second in [Crash::PowerLossAll, Crash::PowerLoss { seed: changes as u64 }] {
+                    let context =
+                        format!("{first:?} at {}, then {second:?} at {changes}", known.changes);
+                    let disk = replaying.crashed_at(changes, second).unwrap();
+                    check(&work, known.changes, &disk, &context);
+                }
             }
         }
     }
-    println!("crash enumeration: seeds {seeds:?}, {states} states");
-    assert!(states >= 10_000, "only {states} states");
+    assert!(replays > 20, "only {replays} replays restored records");
+}
+
+#[cfg(debug_assertions)]
+#[test]
+#[should_panic(expected = "was flushed")]
+fn acknowledging_before_the_journal_is_synced_is_caught() {
+    keld_types::InjectedBug::plant(Some(keld_types::InjectedBug::JournalNotSynced));
+    check_every_state(&run(5, 220, true), 5);
 }

@@ -1,6 +1,7 @@
 //! Group commit tests: committed records survive every possible crash, however the partitions
 //! shared their rounds.
 
+use super::segment_syncs::VOLUME_SYNCS_MIN;
 use super::*;
 use crate::{AckPolicy, Append, PartitionError, Settings};
 use keld_env::sim::{
@@ -76,6 +77,10 @@ fn registration() -> PartitionRegistration {
 }
 
 fn world(seed: u64, partitions: usize) -> World {
+    world_with(seed, partitions, false)
+}
+
+fn world_with(seed: u64, partitions: usize, uses_journal: bool) -> World {
     let mut simulation = Simulation::new(seed);
     let process = simulation.process("one");
     let env = process.env().clone();
@@ -88,6 +93,9 @@ fn world(seed: u64, partitions: usize) -> World {
     env.disk.sync_dir(Path::new("/")).unwrap();
     let directory = LogDirectory::open(Arc::clone(&env.disk), PathBuf::from(DIR)).unwrap();
     let committers = GroupCommitters::new(env);
+    if uses_journal {
+        committers.use_journal(directory.start_journal(1, seed).unwrap());
+    }
     let partitions = (0..partitions)
         .map(|index| {
             let log = Some(open(&directory, index));
@@ -218,8 +226,12 @@ fn check(disk: &SimDisk, committed: &[i64], context: &dyn Fn() -> String) {
 }
 
 fn enumerate(partitions: usize, appends: usize, burst: usize, seed: u64) -> usize {
-    let world = world(seed, partitions);
-    let known = run(&world, appends, burst, seed);
+    enumerate_in(&world(seed, partitions), appends, burst, seed)
+}
+
+fn enumerate_in(world: &World, appends: usize, burst: usize, seed: u64) -> usize {
+    let partitions = world.partitions.len();
+    let known = run(world, appends, burst, seed);
     let disk = world.process.disk();
     let mut states = 0;
     for changes in 0..=disk.recorded() {
@@ -256,6 +268,47 @@ fn what_is_committed_survives_every_crash_with_syncs_side_by_side() {
 fn what_is_committed_survives_every_crash_with_a_sync_of_the_volume() {
     let states: usize = (0..2).map(|seed| enumerate(18, 4, 18, 100 + seed)).sum();
     assert!(states > 1000, "{states}");
+}
+
+#[test]
+fn what_is_committed_survives_every_crash_with_the_journal() {
+    for (partitions, appends, burst) in [(1, 150, 1), (3, 40, 2)] {
+        let world = world_with(7, partitions, true);
+        enumerate_in(&world, appends, burst, 7);
+        let journal = world.process.disk().content(Path::new("/d/.keld-journal-0")).unwrap();
+        assert!(journal.starts_with(b"KJR1"), "the journal was not used");
+    }
+}
+
+#[test]
+fn a_round_of_small_appends_syncs_no_segment_until_a_second_later() {
+    let world = world_with(3, 8, true);
+    // The first rounds create the partitions' files, their leases and the journal.
+    (0..3).for_each(|_| assert!(outcomes(&world).iter().all(Result::is_ok)));
+    let disk = world.process.disk();
+    let lost_bytes = || {
+        let segment = Path::new("/d/t-7/00000000000000000000.log");
+        let left = disk.crashed(Crash::PowerLossAll).content(segment).unwrap();
+        disk.content(segment).unwrap().len() - left.len()
+    };
+    let before = lost_bytes();
+    assert!(outcomes(&world).iter().all(Result::is_ok));
+    assert!(lost_bytes() > before);
+    check(&disk.crashed(Crash::PowerLossAll), &[4; 8], &|| "a power loss".to_owned());
+
+    let clock = &world.process.env().clock;
+    let later = clock.sleep_until(clock.monotonic() + Duration::from_millis(1001));
+    world.simulation.run(&world.process, later).unwrap();
+    assert_eq!(lost_bytes(), 0);
+}
+
+#[test]
+fn a_failed_journal_write_commits_nothing() {
+    let world = world_with(3, 8, true);
+    (0..3).for_each(|_| assert!(outcomes(&world).iter().all(Result::is_ok)));
+    fail(&world, DiskOperation::Sync);
+    assert!(outcomes(&world).iter().all(Result::is_err));
+    assert!(world.directory.is_offline());
 }
 
 fn fail(world: &World, operation: DiskOperation) {

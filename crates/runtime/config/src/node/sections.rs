@@ -29,9 +29,8 @@ pub struct LogManagerConfig {
     pub initial_task_delay_ms: i64,
     /// The free space to keep on each log directory's volume, in bytes.
     pub disk_free_min_bytes: i64,
-    /// Whether the active log segment is filled with zeros beyond its last batch, which speeds up
-    /// frequent small fsyncs.
-    pub disk_zeros_ahead: bool,
+    /// `keld.journal.bytes`: the largest size of each log directory's journal, or 0 for none.
+    pub journal_bytes: i64,
     /// `log.dir.failure.timeout.ms`: how long Kafka lets a failed log directory go unreported to
     /// the controller before it shuts down. The option has no effect in Keld.
     pub dir_failure_timeout_ms: i64,
@@ -49,7 +48,10 @@ impl LogManagerConfig {
                 .int("log.flush.start.offset.checkpoint.interval.ms"),
             initial_task_delay_ms: parsed.long("log.initial.task.delay.ms"),
             disk_free_min_bytes: parsed.long("keld.disk.free.min.bytes"),
-            disk_zeros_ahead: parsed.boolean("keld.disk.zeros.ahead"),
+            journal_bytes: match parsed.boolean("keld.disk.zeros.ahead") {
+                true => parsed.long("keld.journal.bytes"),
+                false => 0,
+            },
             dir_failure_timeout_ms: parsed.long("log.dir.failure.timeout.ms"),
         }
     }

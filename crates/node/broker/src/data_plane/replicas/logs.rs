@@ -13,7 +13,7 @@ pub use opening::LogsError;
 
 use keld_config::NodeConfig;
 use keld_env::Env;
-use keld_log::{DirectoryKind, LogDirectory, PartitionDirectory, PartitionLog, Shutdown};
+use keld_log::{DirectoryKind, Journal, LogDirectory, PartitionDirectory, PartitionLog, Shutdown};
 use keld_quorum::metadata_log_dir;
 use keld_types::{BrokerEpoch, ClusterId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 use opening::{OpenError, check_all, open_directory};
@@ -177,6 +177,24 @@ impl LogDirectories {
                 }
             }
         }
+    }
+
+    /// Gives each directory that holds partitions a journal of at most `bytes_max` bytes, unless
+    /// that is 0.
+    pub(crate) fn start_journals(&self, bytes_max: i64) -> Vec<Arc<Journal>> {
+        let Ok(bytes_max @ 1..) = u64::try_from(bytes_max) else { return Vec::new() };
+        let start = |dir: &LogDir| {
+            let journal =
+                dir.directory.as_ref()?.start_journal(bytes_max, self.env.random.next_u64());
+            if journal.is_none() {
+                tracing::warn!(
+                    dir = %dir.path.display(),
+                    "not using the journal (keld.journal.bytes), which needs Linux 5.8 or later"
+                );
+            }
+            journal
+        };
+        self.dirs.iter().filter(|dir| dir.holds_partitions).filter_map(start).collect()
     }
 
     /// The metadata log's directory.

@@ -83,7 +83,6 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
             min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
             preallocate: config.preallocate,
             free_bytes_min: u64::try_from(node.log.disk_free_min_bytes).unwrap_or(0),
-            zeros_ahead: node.log.disk_zeros_ahead,
             pin_active_file: false,
             producer_id_expiration_ms: i64::from(node.transactions.producer_id_expiration_ms),
             append: AppendRules {

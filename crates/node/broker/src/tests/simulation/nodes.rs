@@ -90,6 +90,8 @@ pub(super) fn properties(id: i32, voters: RangeInclusive<i32>) -> Properties {
         ("controller.listener.names", "CONTROLLER"),
         ("controller.quorum.voters", &voters.join(",")),
         ("log.dirs", "/data"),
+        // The smallest journal, so that it is recycled many times in a run.
+        ("keld.journal.bytes", "262144"),
         // Timeouts are a third of the defaults or less, so that more happens per simulated second.
         ("broker.session.timeout.ms", "3000"),
         ("broker.heartbeat.interval.ms", "600"),

@@ -69,7 +69,7 @@ fn title(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// Upper bound on the preallocated zeros at the end of an active segment (`keld.disk.zeros.ahead`).
+/// Upper bound on the preallocated zeros at the end of an active segment of format version 2.
 const ZEROS_AHEAD_MAX: u64 = 3 << 20;
 
 /// Reads the record batches of a log segment file in order, and stops before an incomplete batch.

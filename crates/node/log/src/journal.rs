@@ -1,0 +1,264 @@
+//! A log directory's journal, which makes small appends to many logs durable with one disk write.
+//!
+//! Appends go to their segments as usual. A group commit round copies the new bytes into one
+//! journal record, and the segments are synced later in the background. After a power loss,
+//! [`replay`] writes the bytes back (`docs/design/journal.md`).
+//!
+//! The journal is two files that are used in turn:
+//!
+//! ```text
+//! spent → recycling → ready → active → spent
+//! ```
+//!
+//! Invariant: a record is overwritten or removed only after the segments that it covers are synced.
+
+pub(crate) mod entry;
+pub(crate) mod file;
+pub(crate) mod lease;
+mod record;
+pub(crate) mod replay;
+
+use crate::directory_state::DirectoryState;
+use crate::error::LogError;
+use entry::Entry;
+use file::JournalFile;
+use keld_env::File;
+use lease::{Lease, LeaseId};
+use record::{RECORD_BYTES_MAX, RecordBuilder};
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The journal of one log directory.
+#[derive(Debug)]
+pub struct Journal {
+    shared: Arc<DirectoryState>,
+    /// The largest size of each of the two journal files, in bytes.
+    file_bytes_max: u64,
+    next_lease: AtomicU64,
+    writer: Mutex<Writer>,
+    pool: Mutex<Pool>,
+    /// The leases of the segments that have bytes in the journal and have not been synced since.
+    unsynced: Mutex<Vec<Arc<Lease>>>,
+    /// Whether the journal was closed. Background work holds this lock while it runs.
+    is_closed: Mutex<bool>,
+}
+
+/// The journal file that is being written, and the buffer for its next record.
+#[derive(Debug, Default)]
+struct Writer {
+    active: Option<JournalFile>,
+    record: RecordBuilder,
+}
+
+/// The journal files that are not being written.
+#[derive(Debug, Default)]
+struct Pool {
+    ready: VecDeque<JournalFile>,
+    spent: Vec<JournalFile>,
+    /// The number of journal files that are ready or active.
+    usable: usize,
+    is_recycling: bool,
+    /// Whether creating a journal file failed, usually on a full disk. The next
+    /// [`Journal::sync_segments`] allows another attempt.
+    is_stalled: bool,
+}
+
+/// One journal record under construction. Logs add their unsynced bytes to it with
+/// [`PartitionLog::prepare_journaled`](crate::PartitionLog::prepare_journaled).
+#[derive(Debug)]
+#[must_use = "nothing is durable before the record is written"]
+pub struct JournalWrite<'a> {
+    journal: &'a Journal,
+    writer: MutexGuard<'a, Writer>,
+    /// The largest record that fits the active or the next journal file, in bytes.
+    room: u64,
+    /// Whether a log was turned away because the journal files were too small or too full.
+    is_short_of_room: bool,
+}
+
+impl Journal {
+    /// Creates a journal of at most `bytes_max` bytes. Its files are created on first use. `seed`
+    /// must be random, so that no client can forge a record that names a valid lease.
+    pub(crate) fn new(shared: Arc<DirectoryState>, bytes_max: u64, seed: u64) -> Self {
+        let spent = file::paths(&shared.path).map(JournalFile::new).into();
+        Self {
+            shared,
+            file_bytes_max: file::size_limit(bytes_max / 2),
+            next_lease: AtomicU64::new(LeaseId::first(seed).0),
+            writer: Mutex::default(),
+            pool: Mutex::new(Pool { spent, ..Pool::default() }),
+            unsynced: Mutex::default(),
+            is_closed: Mutex::new(false),
+        }
+    }
+
+    /// The log directory that this journal belongs to.
+    pub fn log_dir(&self) -> &Path {
+        &self.shared.path
+    }
+
+    /// Whether a journal file can take a record now.
+    pub fn is_usable(&self) -> bool {
+        locked(&self.pool).usable > 0
+    }
+
+    /// Starts a record. Only one can be under construction at a time.
+    pub fn begin(&self) -> JournalWrite<'_> {
+        let mut writer = locked(&self.writer);
+        let mut pool = locked(&self.pool);
+        if writer.active.is_none() {
+            writer.active = pool.ready.pop_front();
+        }
+        let files = writer.active.iter().chain(pool.ready.front());
+        let room = files.map(JournalFile::room).max().unwrap_or(0);
+        drop(pool);
+        writer.record.clear();
+        JournalWrite { journal: self, writer, room, is_short_of_room: false }
+    }
+
+    /// Returns true if a journal file must be recycled, in which case the caller must run
+    /// [`recycle`](Self::recycle) in the background. Until that ends, further calls return false.
+    pub fn start_recycling(&self) -> bool {
+        let mut pool = locked(&self.pool);
+        let is_due = !pool.spent.is_empty() && !pool.is_recycling && !pool.is_stalled;
+        pool.is_recycling |= is_due;
+        is_due
+    }
+
+    /// Makes the spent journal files usable again: syncs the segments, then creates or enlarges the
+    /// files. Blocks on I/O.
+    pub fn recycle(&self) -> Result<(), LogError> {
+        let is_closed = locked(&self.is_closed);
+        let mut spent = std::mem::take(&mut locked(&self.pool).spent);
+        let mut result = Ok(());
+        if !*is_closed {
+            result = self.sync_unsynced().and_then(|()| {
+                spent.iter_mut().try_for_each(|file| file.renew(&self.shared, self.file_bytes_max))
+            });
+        }
+        let mut pool = locked(&self.pool);
+        pool.is_recycling = false;
+        for file in spent {
+            if result.is_ok() && !*is_closed && file.room() > 0 {
+                pool.usable += 1;
+                pool.ready.push_back(file);
+            } else {
+                pool.is_stalled = true;
+                pool.spent.push(file);
+            }
+        }
+        result
+    }
+
+    /// Syncs every segment that has bytes in the journal. Afterwards the directory needs no replay
+    /// for the records written so far. Blocks on I/O.
+    pub fn sync_segments(&self) -> Result<(), LogError> {
+        let is_closed = locked(&self.is_closed);
+        locked(&self.pool).is_stalled = *is_closed;
+        if *is_closed { Ok(()) } else { self.sync_unsynced() }
+    }
+
+    /// Syncs the segments and durably removes the journal's files, for a clean shutdown.
+    pub(crate) fn close(&self) -> Result<(), LogError> {
+        let mut writer = locked(&self.writer);
+        let mut is_closed = locked(&self.is_closed);
+        *is_closed = true;
+        writer.active = None;
+        *locked(&self.pool) = Pool::default();
+        self.sync_unsynced()?;
+        file::remove_all(&self.shared)
+    }
+
+    pub(crate) fn next_lease_id(&self) -> LeaseId {
+        LeaseId(self.next_lease.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The caller must hold the `is_closed` lock. Otherwise it could return while another thread is
+    /// still syncing segments that it took from the list.
+    fn sync_unsynced(&self) -> Result<(), LogError> {
+        self.shared.check()?;
+        let leases = std::mem::take(&mut *locked(&self.unsynced));
+        leases.iter().for_each(|lease| lease.note_unlisted());
+        lease::sync_all(&self.shared, &leases)
+    }
+
+    /// Takes the active journal file out of use until it has been recycled.
+    fn retire_active(&self, writer: &mut Writer) {
+        let mut pool = locked(&self.pool);
+        if let Some(spent) = writer.active.take() {
+            pool.usable -= 1;
+            pool.spent.push(spent);
+        }
+        writer.active = pool.ready.pop_front();
+    }
+}
+
+impl JournalWrite<'_> {
+    /// The size in bytes that the record has on disk, or 0 while it is empty.
+    pub fn bytes(&self) -> u64 {
+        let record = &self.writer.record;
+        if record.is_empty() { 0 } else { record.size_with(0) }
+    }
+
+    /// Copies the bytes that `entry` describes from `segment` into the record. Returns false if
+    /// they do not fit or cannot be read, in which case the caller must sync the segment instead.
+    pub(crate) fn add(
+        &mut self,
+        lease: &Arc<Lease>,
+        segment: &Arc<dyn File>,
+        entry: Entry,
+    ) -> bool {
+        let size = self.writer.record.size_with(entry.length);
+        if size > RECORD_BYTES_MAX {
+            return false;
+        }
+        if size > self.room {
+            self.is_short_of_room = true;
+            return false;
+        }
+        if !self.writer.record.add(segment.as_ref(), entry) {
+            return false;
+        }
+        if lease.note_journaled(segment) {
+            locked(&self.journal.unsynced).push(Arc::clone(lease));
+        }
+        true
+    }
+
+    /// Writes the record and blocks until it is durable. After an error the log directory is
+    /// offline.
+    pub fn write(mut self) -> Result<(), LogError> {
+        let (journal, size) = (self.journal, self.bytes());
+        let writer = &mut *self.writer;
+        if writer.active.as_ref().is_some_and(|active| active.room() < size) {
+            journal.retire_active(writer);
+        }
+        let mut result = Ok(());
+        if size > 0 {
+            let Writer { active, record } = writer;
+            result = match active {
+                Some(active) => active.append(&journal.shared, record.finish()),
+                None => Err(LogError::Offline { path: journal.shared.path.clone() }),
+            };
+        }
+        // On a copy-on-write file system, even overwriting needs free space.
+        let is_disk_full = matches!(result, Err(LogError::NoSpace { .. }));
+        let gains_room = |active: &JournalFile| active.room() < journal.file_bytes_max;
+        if is_disk_full || self.is_short_of_room && writer.active.as_ref().is_some_and(gains_room) {
+            journal.retire_active(writer);
+        }
+        if is_disk_full {
+            result = journal.sync_segments();
+        }
+        if result.is_err() {
+            journal.shared.go_offline();
+        }
+        result
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,122 @@
+//! One of a journal's two files. It is filled with zeros in advance, so that writing a record
+//! changes no file system metadata and costs a single disk write.
+
+use crate::directory_state::DirectoryState;
+use crate::error::LogError;
+use keld_env::{DIRECT_BLOCK_BYTES, File, OpenMode};
+use keld_types::InjectedBug;
+use std::io::IoSlice;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The size of a new journal file in bytes. A node that writes little never needs more.
+const FIRST_BYTES: u64 = 128 << 10;
+
+/// The factor by which a journal file grows each time that it has been filled.
+const GROWTH: u64 = 4;
+
+/// A journal file grows only if the volume has this many times the added size free.
+const FREE_SPACE_FACTOR: u64 = 16;
+
+/// The number of zero bytes that are written and synced at a time, so that growing a file does not
+/// delay the other writes to the disk for long.
+const ZERO_STEP_BYTES: u64 = 1 << 20;
+
+/// A journal file and the position of its next record.
+#[derive(Debug)]
+pub(super) struct JournalFile {
+    path: PathBuf,
+    /// The file, opened for synchronous writes. `None` until it has been created.
+    file: Option<Arc<dyn File>>,
+    size: u64,
+    position: u64,
+}
+
+/// The paths of the journal files in the log directory `dir`.
+pub(crate) fn paths(dir: &Path) -> [PathBuf; 2] {
+    [".keld-journal-0", ".keld-journal-1"].map(|name| dir.join(name))
+}
+
+/// Rounds `bytes` to a valid size for a journal file.
+pub(super) fn size_limit(bytes: u64) -> u64 {
+    (bytes - bytes % DIRECT_BLOCK_BYTES as u64).max(FIRST_BYTES)
+}
+
+/// Durably removes the journal files of a log directory, if it has any.
+pub(super) fn remove_all(shared: &DirectoryState) -> Result<(), LogError> {
+    let mut is_changed = false;
+    for path in paths(&shared.path) {
+        is_changed |= shared.remove_if_there(&path)?;
+    }
+    if is_changed { shared.sync_dir(&shared.path) } else { Ok(()) }
+}
+
+impl JournalFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, file: None, size: 0, position: 0 }
+    }
+
+    /// The number of bytes that records can still use.
+    pub(super) fn room(&self) -> u64 {
+        if self.file.is_some() { self.size - self.position } else { 0 }
+    }
+
+    /// Writes a record durably.
+    pub(super) fn append(
+        &mut self,
+        shared: &DirectoryState,
+        record: &[u8],
+    ) -> Result<(), LogError> {
+        shared.check()?;
+        let Some(file) = &self.file else {
+            return Err(LogError::Offline { path: shared.path.clone() });
+        };
+        file.write_all_at(&mut [IoSlice::new(record)], self.position)
+            .map_err(|error| shared.failure("write", &self.path, error))?;
+        self.position += record.len() as u64;
+        Ok(())
+    }
+
+    /// Prepares the file to be written from its start, and enlarges it towards `bytes_max`. It
+    /// keeps its size if disk space or file descriptors are short.
+    pub(super) fn renew(
+        &mut self,
+        shared: &DirectoryState,
+        bytes_max: u64,
+    ) -> Result<(), LogError> {
+        self.position = 0;
+        let size = (self.size * GROWTH).clamp(FIRST_BYTES, bytes_max);
+        let needed = (size - self.size) * FREE_SPACE_FACTOR;
+        let has_space =
+            || shared.disk.space(&shared.path).is_ok_and(|it| it.usable_bytes >= needed);
+        if size == self.size || !has_space() {
+            return Ok(());
+        }
+        match self.grow(shared, size) {
+            Err(error) if !error.is_fatal() => {
+                tracing::warn!(path = %self.path.display(), %error, "cannot enlarge the journal");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn grow(&mut self, shared: &DirectoryState, size: u64) -> Result<(), LogError> {
+        let file = shared.open(&self.path, OpenMode::Create)?;
+        let zeros = vec![0; (size - self.size).min(ZERO_STEP_BYTES) as usize];
+        for position in (self.size..size).step_by(zeros.len()) {
+            let step = zeros.get(..(size - position) as usize).unwrap_or(&zeros);
+            file.write_all_at(&mut [IoSlice::new(step)], position)
+                .map_err(|error| shared.failure("write", &self.path, error))?;
+            file.sync_data().map_err(|error| shared.failure("sync", &self.path, error))?;
+        }
+        if self.file.is_none() {
+            shared.sync_dir(&shared.path)?;
+            let is_injected = InjectedBug::JournalNotSynced.is_injected();
+            let mode = if is_injected { OpenMode::Write } else { OpenMode::Synchronous };
+            self.file = Some(shared.open(&self.path, mode)?);
+        }
+        self.size = size;
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! The journal record format. A record starts at a multiple of 4 KiB and is padded to the next.
+//!
+//! | bytes | field (big-endian) |
+//! |---|---|
+//! | 4 | magic, `KJR1` |
+//! | 4 | CRC-32C of the next three fields and both tables |
+//! | 4 | length of the data |
+//! | 4 | length of the entry table |
+//! | 4 | length of the previous record's entry table |
+//! | variable | data: the segment bytes of each entry, in the table's order |
+//! | variable | entry table |
+//! | variable | copy of the previous record's entry table |
+//!
+//! A record is written only after the previous one is durable. The copied table therefore tells a
+//! damaged record from a torn one, and names the logs that the damage affects.
+
+use super::entry::{ENTRY_BYTES, Entry};
+use bytes::Buf;
+use keld_env::{DIRECT_BLOCK_BYTES, File};
+use keld_record::{crc32c, crc32c_of_parts};
+
+/// The largest journal record in bytes. It bounds the write buffer and the duration of one write.
+pub(super) const RECORD_BYTES_MAX: u64 = 4 << 20;
+
+const MAGIC: &[u8] = b"KJR1";
+const HEADER_BYTES: usize = 20;
+/// The position in the header of the three length fields.
+const LENGTHS_AT: usize = 8;
+
+/// Builds journal records in a reusable buffer that is aligned for direct I/O.
+#[derive(Debug, Default)]
+pub(super) struct RecordBuilder {
+    buffer: Vec<u8>,
+    /// The index of the first aligned byte of `buffer`, at which the record starts.
+    start: usize,
+    data_bytes: usize,
+    table: Vec<u8>,
+    previous_table: Vec<u8>,
+}
+
+/// A journal record that was read from disk and whose tables match their checksum.
+#[derive(Debug)]
+pub(super) struct Record<'a> {
+    data: &'a [u8],
+    table: &'a [u8],
+    previous_table: &'a [u8],
+}
+
+impl RecordBuilder {
+    pub(super) fn clear(&mut self) {
+        self.data_bytes = 0;
+        self.table.clear();
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.table.is_empty()
+    }
+
+    /// The record's size on disk after adding an entry of `length` bytes, or its current size for 0.
+    pub(super) fn size_with(&self, length: u32) -> u64 {
+        let added = if length == 0 { 0 } else { length as usize + ENTRY_BYTES };
+        let tables = self.table.len() + self.previous_table.len();
+        (HEADER_BYTES + self.data_bytes + tables + added).next_multiple_of(DIRECT_BLOCK_BYTES)
+            as u64
+    }
+
+    /// Reads the range of `entry` from `segment` into the record. Returns false if that fails.
+    pub(super) fn add(&mut self, segment: &dyn File, entry: Entry) -> bool {
+        self.reserve(self.size_with(entry.length) as usize);
+        let (from, length) = (self.start + HEADER_BYTES + self.data_bytes, entry.length as usize);
+        let data = &mut self.buffer[from..from + length];
+        if segment.read_at(data, entry.position).ok() != Some(length) {
+            return false;
+        }
+        Entry { crc: crc32c(data), ..entry }.encode(&mut self.table);
+        self.data_bytes += length;
+        true
+    }
+
+    /// Completes a record that has at least one entry, and returns its padded bytes.
+    pub(super) fn finish(&mut self) -> &[u8] {
+        let size = self.size_with(0) as usize;
+        let (header, body) = self.buffer[self.start..self.start + size].split_at_mut(HEADER_BYTES);
+        let (table, rest) = body[self.data_bytes..].split_at_mut(self.table.len());
+        let (previous_table, padding) = rest.split_at_mut(self.previous_table.len());
+        table.copy_from_slice(&self.table);
+        previous_table.copy_from_slice(&self.previous_table);
+        padding.fill(0);
+        let lengths = [self.data_bytes, table.len(), previous_table.len()];
+        for (field, length) in header[LENGTHS_AT..].chunks_exact_mut(4).zip(lengths) {
+            field.copy_from_slice(&(length as u32).to_be_bytes());
+        }
+        let crc = crc32c_of_parts(&[&header[LENGTHS_AT..], table, previous_table]);
+        header[..MAGIC.len()].copy_from_slice(MAGIC);
+        header[MAGIC.len()..LENGTHS_AT].copy_from_slice(&crc.to_be_bytes());
+        std::mem::swap(&mut self.table, &mut self.previous_table);
+        self.clear();
+        &self.buffer[self.start..self.start + size]
+    }
+
+    /// Makes room for a record of `size` bytes, keeping the data added so far.
+    fn reserve(&mut self, size: usize) {
+        if self.start + size <= self.buffer.len() {
+            return;
+        }
+        let mut buffer = vec![0; size.next_power_of_two() + DIRECT_BLOCK_BYTES];
+        let address = buffer.as_ptr().addr();
+        let start = address.next_multiple_of(DIRECT_BLOCK_BYTES) - address;
+        let used = HEADER_BYTES + self.data_bytes;
+        if let Some(old) = self.buffer.get(self.start..self.start + used) {
+            buffer[start..start + used].copy_from_slice(old);
+        }
+        (self.buffer, self.start) = (buffer, start);
+    }
+}
+
+impl<'a> Record<'a> {
+    /// Finds the valid records in the `content` of a journal file, including those after a damaged
+    /// one and those left from the file's previous use.
+    pub(super) fn scan(content: &'a [u8]) -> impl Iterator<Item = Self> {
+        let starts = (0..content.len()).step_by(DIRECT_BLOCK_BYTES);
+        starts.filter_map(|start| Self::parse(content.get(start..)?))
+    }
+
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (header, body) = bytes.split_at_checked(HEADER_BYTES)?;
+        let mut fields = header.strip_prefix(MAGIC)?;
+        let crc = fields.get_u32();
+        let lengths = fields;
+        let (data, rest) = body.split_at_checked(fields.get_u32() as usize)?;
+        let (table, rest) = rest.split_at_checked(fields.get_u32() as usize)?;
+        let previous_table = rest.get(..fields.get_u32() as usize)?;
+        let is_small = (table.len() + previous_table.len()) as u64 <= RECORD_BYTES_MAX;
+        (is_small && crc32c_of_parts(&[lengths, table, previous_table]) == crc).then_some(Self {
+            data,
+            table,
+            previous_table,
+        })
+    }
+
+    /// The record's entries whose data matches its checksum, each with that data.
+    pub(super) fn intact_entries(&self) -> impl Iterator<Item = (Entry, &'a [u8])> + use<'a> {
+        let mut rest = self.data;
+        Entry::decode_all(self.table).filter_map(move |entry| {
+            let data;
+            (data, rest) = rest.split_at_checked(entry.length as usize)?;
+            (crc32c(data) == entry.crc).then_some((entry, data))
+        })
+    }
+
+    /// The entries of the preceding record, all of which were durable.
+    pub(super) fn previous_entries(&self) -> impl Iterator<Item = Entry> + use<'a> {
+        Entry::decode_all(self.previous_table)
+    }
+}

@@ -1,0 +1,195 @@
+//! Replays a journal into the segments when a log directory is opened, before any log is loaded.
+//!
+//! Replay writes only bytes that the same segment already had at the same position, so it can be
+//! interrupted and repeated. The journal is removed once the segments are synced.
+
+use super::entry::Entry;
+use super::file;
+use super::lease::LeaseId;
+use super::record::Record;
+use crate::directory_state::DirectoryState;
+use crate::error::LogError;
+use crate::file_names::{self, DirectoryKind, SegmentFile};
+use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW};
+use keld_env::{File, FileKind, OpenMode};
+use keld_record::{BatchHeader, crc32c};
+use keld_types::{Offset, TopicPartition};
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::path::Path;
+
+/// The largest journal file that is read, in bytes: the upper limit of `keld.journal.bytes`.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// The number of leased segments from which one sync of the whole volume replaces their own.
+const VOLUME_SYNC_MIN: usize = 16;
+
+/// The result of replaying a log directory's journal.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct JournalReplay {
+    /// Whether the directory had a journal. A clean shutdown leaves none.
+    pub was_found: bool,
+    /// The number of segments that lacked bytes, which the journal restored.
+    pub restored_segments: usize,
+    /// The number of bytes that were written back to segments.
+    pub restored_bytes: u64,
+    /// The partitions with acknowledged records that neither the segment nor the journal has intact.
+    pub damaged: Vec<TopicPartition>,
+}
+
+/// The journal entries of one lease by their position and length, each with its data if intact.
+type Entries<'a> = BTreeMap<(u64, u32), (Entry, Option<&'a [u8]>)>;
+
+/// What replay did to one segment.
+#[derive(Default)]
+struct SegmentReplay {
+    restored_bytes: u64,
+    /// The offset after the last durable record that could not be restored, if any.
+    lost_end: Option<Offset>,
+}
+
+/// Replays and removes the directory's journal, if it has one. The checkpoints must be loaded.
+pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError> {
+    let mut contents = Vec::new();
+    for path in file::paths(&shared.path) {
+        contents.extend(shared.read_small(&path, FILE_BYTES_MAX)?);
+    }
+    let mut report = JournalReplay { was_found: !contents.is_empty(), ..JournalReplay::default() };
+    let by_lease = index(&contents);
+    let leased = if by_lease.is_empty() { Vec::new() } else { find_leases(shared)? };
+    let syncs_volume = shared.volume.is_some() && leased.len() >= VOLUME_SYNC_MIN;
+    for (partition, id) in leased {
+        let Some(entries) = by_lease.get(&id) else { continue };
+        let dir = shared.path.join(partition.to_string());
+        let segment = match replay_segment(shared, &dir, entries, !syncs_volume) {
+            // Already logged. Loading the log reports the file again, and fails only that partition.
+            Err(error) if error.is_unusable() => continue,
+            result => result?,
+        };
+        report.restored_segments += usize::from(segment.restored_bytes > 0);
+        report.restored_bytes += segment.restored_bytes;
+        if let Some(end) = segment.lost_end {
+            tracing::error!(%partition, %end, "the journal cannot restore all acknowledged records");
+            // Log recovery then reports the missing records as damage instead of a torn tail.
+            shared.raise_recovery_point(&partition, end);
+            report.damaged.push(partition);
+        }
+    }
+    if syncs_volume {
+        shared.sync_volume()?;
+    }
+    if report.was_found {
+        shared.write_checkpoints()?;
+        file::remove_all(shared)?;
+        tracing::info!(
+            dir = %shared.path.display(), segments = report.restored_segments,
+            bytes = report.restored_bytes, "replayed the journal"
+        );
+    }
+    report.damaged.dedup();
+    Ok(report)
+}
+
+/// Collects the entries of all valid records in the journal files, by lease.
+fn index(contents: &[Vec<u8>]) -> BTreeMap<LeaseId, Entries<'_>> {
+    let mut by_lease = BTreeMap::<LeaseId, Entries<'_>>::new();
+    for record in contents.iter().flat_map(|content| Record::scan(content)) {
+        let intact = record.intact_entries().map(|(entry, data)| (entry, Some(data)));
+        for (entry, data) in record.previous_entries().map(|entry| (entry, None)).chain(intact) {
+            let entries = by_lease.entry(entry.lease).or_default();
+            let (_, known) = entries.entry((entry.position, entry.length)).or_insert((entry, None));
+            *known = known.or(data);
+        }
+    }
+    by_lease
+}
+
+/// Lists the lease files of all current replicas in the log directory.
+fn find_leases(shared: &DirectoryState) -> Result<Vec<(TopicPartition, LeaseId)>, LogError> {
+    let list =
+        |dir: &Path| shared.disk.list(dir).map_err(|error| shared.failure("list", dir, error));
+    let mut leases = Vec::new();
+    for dir in list(&shared.path)?.iter().filter(|entry| entry.kind != FileKind::File) {
+        let Some((partition, DirectoryKind::Current)) = file_names::parse_directory_name(&dir.name)
+        else {
+            continue;
+        };
+        let files = match list(&shared.path.join(&dir.name)) {
+            Err(error) if error.is_unusable() => continue,
+            files => files?,
+        };
+        let names = files.iter().filter_map(|file| file_names::parse_file_name(&file.name));
+        leases.extend(names.filter_map(LeaseId::of_file).map(|id| (partition.clone(), id)));
+    }
+    Ok(leases)
+}
+
+/// Writes the entries of one lease back to their segment in the partition directory `dir`.
+fn replay_segment(
+    shared: &DirectoryState,
+    dir: &Path,
+    entries: &Entries<'_>,
+    must_sync: bool,
+) -> Result<SegmentReplay, LogError> {
+    let mut replayed = SegmentReplay::default();
+    let Some((first, _)) = entries.values().next() else { return Ok(replayed) };
+    let path = SegmentFile::Log.path(dir, first.base);
+    let file = match shared.with_descriptor(|| shared.disk.open(&path, OpenMode::Write)) {
+        Ok(file) => file,
+        // Retention has deleted the segment.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(replayed),
+        Err(error) => return Err(shared.failure("open", &path, error)),
+    };
+    let unreadable = |error| shared.failure("read", &path, error);
+    let mut size = file.len().map_err(unreadable)?;
+    let mut missing = Vec::new();
+    let mut found = Vec::new();
+    for (entry, data) in entries.values() {
+        found.resize(entry.length as usize, 0);
+        let read = file.read_at(&mut found, entry.position).map_err(unreadable)?;
+        if read == found.len() && crc32c(&found) == entry.crc {
+            continue;
+        }
+        if data.is_some_and(|data| has_other_batch(file.as_ref(), size, entry.position, data)) {
+            // Another broker removed the lease, but a power loss brought it back.
+            tracing::warn!(path = %path.display(), "not replaying the journal over a changed log");
+            return Ok(replayed);
+        }
+        missing.push((entry, data));
+    }
+    for (entry, data) in missing {
+        if data.is_none() || entry.position > size {
+            replayed.lost_end = Some(entry.end);
+        }
+        if let Some(data) = data {
+            file.write_all_at(&mut [IoSlice::new(data)], entry.position)
+                .map_err(|error| shared.failure("write", &path, error))?;
+            size = size.max(entry.position + u64::from(entry.length));
+            replayed.restored_bytes += u64::from(entry.length);
+        }
+    }
+    if must_sync {
+        // After a kill, even bytes that were already there may be only in the page cache.
+        file.sync_data().map_err(|error| shared.failure("sync", &path, error))?;
+    }
+    Ok(replayed)
+}
+
+/// Whether the segment has a valid but different batch at the offset and position of one of the
+/// batches in `data`, which belongs at `position`.
+fn has_other_batch(file: &dyn File, size: u64, mut position: u64, mut data: &[u8]) -> bool {
+    let mut window = [0; LOOKUP_WINDOW];
+    while let Ok(ours) = BatchHeader::parse_stored(data) {
+        let mut scan = HeaderScan::new(file, position, size, &mut window);
+        if let Ok(Some((_, theirs))) = scan.next()
+            && theirs.base_offset == ours.base_offset
+            && theirs.crc != ours.crc
+            && scan.crc_matches(position, &theirs).unwrap_or(false)
+        {
+            return true;
+        }
+        position += ours.size() as u64;
+        data = data.get(ours.size()..).unwrap_or_default();
+    }
+    false
+}

@@ -1,0 +1,121 @@
+//! A log's use of its directory's journal: which appends qualify, and the leases of its segments.
+//!
+//! Invariant: while a segment has a lease, the bytes that were appended to it do not change.
+
+use super::PartitionLog;
+use crate::error::LogError;
+use crate::journal::entry::Entry;
+use crate::journal::lease::{self, Lease};
+use crate::journal::{Journal, JournalWrite};
+use keld_env::OpenMode;
+use keld_types::{InjectedBug, Offset};
+use std::sync::Arc;
+
+impl PartitionLog {
+    /// The number of bytes that a journal record must hold to make the whole log durable. Returns
+    /// `None` if the log has nothing to flush, or must sync more than the end of its active segment.
+    pub fn journal_bytes(&self) -> Option<u32> {
+        let (base, position) = self.unsynced.durable_position?;
+        let needs_only_data = self.unsynced.sealed.is_empty()
+            && !self.unsynced.was_closed_unsynced
+            && self.names.are_synced()
+            && self.metadata_files.writes.are_synced()
+            && self.damaged.is_empty()
+            && !self.is_failed();
+        if !needs_only_data || base != self.active_base() || self.durable >= self.log_end {
+            return None;
+        }
+        let bytes = self.segment_size(base).checked_sub(position)?;
+        u32::try_from(bytes).ok().filter(|bytes| *bytes > 0)
+    }
+
+    /// Whether the active segment has a journal lease.
+    pub fn has_journal_lease(&self) -> bool {
+        self.active_lease().is_some()
+    }
+
+    /// Creates a journal lease for the active segment. The log can use the journal after the next
+    /// flush, which makes the lease durable.
+    pub fn create_journal_lease(&mut self, journal: &Journal) -> Result<(), LogError> {
+        let id = journal.next_lease_id();
+        let created = self.shared.open(&id.path(&self.dir), OpenMode::Create);
+        self.note(created)?;
+        self.names.inside.made += 1;
+        self.unsynced.leases.push(Arc::new(Lease::new(id, self.active_base())));
+        Ok(())
+    }
+
+    /// Copies the log's unsynced bytes into a journal record. Returns whether it did.
+    pub(super) fn add_to_journal(&self, write: &mut JournalWrite<'_>) -> bool {
+        let (Some(length), Some(lease), Some(file), Some((base, position))) = (
+            self.journal_bytes(),
+            self.active_lease(),
+            self.active_file.get(),
+            self.unsynced.durable_position,
+        ) else {
+            return false;
+        };
+        let entry = Entry { lease: lease.id, base, position, end: self.log_end, length, crc: 0 };
+        write.add(lease, &file, entry)
+    }
+
+    /// Whether some of the log's records are durable only through the journal.
+    pub(super) fn depends_on_journal(&self) -> bool {
+        self.unsynced.leases.iter().any(|lease| !lease.is_synced())
+    }
+
+    /// Records that the log's journaled bytes need no sync, because the whole volume was synced.
+    pub(super) fn note_journal_unneeded(&self) {
+        self.unsynced.leases.iter().for_each(|lease| lease.note_synced());
+    }
+
+    /// Durably revokes all leases, so that the log can be truncated.
+    pub(super) fn revoke_leases(&mut self) -> Result<(), LogError> {
+        self.unsynced.durable_position = None;
+        if self.unsynced.leases.is_empty() || InjectedBug::StaleJournalReplayed.is_injected() {
+            return Ok(());
+        }
+        self.remove_leases(|_| true)?;
+        self.shared.sync_dir(&self.dir)
+    }
+
+    /// Removes the leases of the segments whose base offset `is_chosen` accepts, after syncing their
+    /// journaled bytes. The next sync of the partition directory makes the removal durable.
+    pub(crate) fn remove_leases(
+        &mut self,
+        is_chosen: impl Fn(Offset) -> bool,
+    ) -> Result<(), LogError> {
+        let chosen = self.unsynced.leases.iter().filter(|lease| is_chosen(lease.base));
+        let chosen: Vec<_> = chosen.cloned().collect();
+        if chosen.is_empty() {
+            return Ok(());
+        }
+        lease::sync_all(&self.shared, &chosen)?;
+        for lease in &chosen {
+            self.shared.remove_if_there(&lease.id.path(&self.dir))?;
+            self.names.inside.made += 1;
+            self.unsynced.leases.retain(|kept| kept.id != lease.id);
+        }
+        Ok(())
+    }
+
+    /// Removes the leases of rolled segments that need no further sync. `flushed` holds the base
+    /// offsets of the rolled segments that a flush has just synced.
+    pub(super) fn remove_rolled_leases(&mut self, flushed: &[Offset]) -> Result<(), LogError> {
+        let active = self.active_base();
+        let mut done = Vec::new();
+        for lease in self.unsynced.leases.iter().filter(|lease| lease.base != active) {
+            if flushed.contains(&lease.base) && lease.is_file_open() {
+                lease.note_synced();
+            }
+            if lease.is_synced() {
+                done.push(lease.base);
+            }
+        }
+        if done.is_empty() { Ok(()) } else { self.remove_leases(|base| done.contains(&base)) }
+    }
+
+    fn active_lease(&self) -> Option<&Arc<Lease>> {
+        self.unsynced.leases.last().filter(|lease| lease.base == self.active_base())
+    }
+}

@@ -1,0 +1,158 @@
+//! Connects a log directory's two committers with its journal: decides which partitions commit
+//! through the journal, and runs the journal's background work (`docs/design/journal.md`).
+
+use super::write_cost::WriteCost;
+use super::{Committer, PreparedFlush, locked};
+use keld_env::Env;
+use keld_log::{Journal, JournalWrite, LogError, PartitionLog};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+/// How long after a journal write the segments are synced. This bounds the records that another
+/// broker would miss after a power loss without a replay, and keeps each background sync small.
+const SEGMENT_SYNC_DELAY: Duration = Duration::from_secs(1);
+
+/// A log directory's journal, with the state that its two committers share.
+#[derive(Debug)]
+pub(super) struct JournalLane {
+    env: Env,
+    journal: Arc<Journal>,
+    cost: Mutex<WriteCost>,
+    /// The most bytes of one log that a round writes to the journal. Taken from `cost`.
+    entry_bytes_max: AtomicU32,
+    /// Whether a log has qualified for the journal since the last background sync was scheduled.
+    is_in_use: AtomicBool,
+    is_sync_scheduled: AtomicBool,
+}
+
+/// A committer's part in using the journal, with the log directory's other committer.
+#[derive(Debug)]
+pub(super) enum Lane {
+    /// The committer syncs segment files.
+    Segments(Arc<JournalLane>, Arc<Committer>),
+    /// The committer writes the journal.
+    Journal(Arc<JournalLane>, Weak<Committer>),
+}
+
+impl JournalLane {
+    /// Makes `writer` the committer of `journal`, beside the committer that syncs `segments`.
+    pub(super) fn start(segments: &Arc<Committer>, writer: Arc<Committer>, journal: Arc<Journal>) {
+        let cost = WriteCost::default();
+        let shared = Arc::new(Self {
+            env: segments.env.clone(),
+            journal,
+            entry_bytes_max: AtomicU32::new(cost.entry_bytes_max()),
+            cost: Mutex::new(cost),
+            is_in_use: AtomicBool::new(false),
+            is_sync_scheduled: AtomicBool::new(false),
+        });
+        writer.lane.get_or_init(|| Lane::Journal(Arc::clone(&shared), Arc::downgrade(segments)));
+        segments.lane.get_or_init(|| Lane::Segments(shared, writer));
+    }
+
+    /// Runs `work` on the journal on a blocking thread, unless the node has dropped the journal.
+    fn in_background(self: &Arc<Self>, work: fn(&Journal) -> Result<(), LogError>) {
+        let journal = Arc::downgrade(&self.journal);
+        let work = move || {
+            // A failure has been logged and has taken the log directory offline.
+            journal.upgrade().map(|journal| work(&journal));
+        };
+        drop(self.env.spawn.blocking("journal", Box::new(work)));
+    }
+}
+
+impl Lane {
+    /// The log directory's other committer.
+    pub(super) fn other(&self) -> Option<Arc<Committer>> {
+        match self {
+            Self::Segments(_, writer) => Some(Arc::clone(writer)),
+            Self::Journal(_, segments) => segments.upgrade(),
+        }
+    }
+
+    fn shared(&self) -> &Arc<JournalLane> {
+        let (Self::Segments(shared, _) | Self::Journal(shared, _)) = self;
+        shared
+    }
+
+    /// Starts a journal record if this is the journal's committer.
+    pub(super) fn begin_record(&self) -> Option<JournalWrite<'_>> {
+        matches!(self, Self::Journal(..)).then(|| self.shared().journal.begin())
+    }
+
+    /// Adds a log to the journal record, or hands it to the committer that syncs segments.
+    pub(super) fn journal_or_hand_over(
+        &self,
+        log: &mut PartitionLog,
+        record: &mut JournalWrite<'_>,
+    ) -> Option<PreparedFlush> {
+        let bytes_max = self.shared().entry_bytes_max.load(Ordering::Relaxed);
+        if log.journal_bytes().is_some_and(|bytes| bytes <= bytes_max)
+            && let Some(flush) = log.prepare_journaled(record)
+        {
+            return Some(PreparedFlush::Journaled(flush));
+        }
+        self.other().filter(|_| log.needs_flush()).map(PreparedFlush::HandOver)
+    }
+
+    /// Returns the journal's committer if a log that is about to be synced should move there. A
+    /// log that qualifies but has no lease gets one, and moves in a later round.
+    pub(super) fn offer(
+        &self,
+        log: &mut PartitionLog,
+        was_handed_over: bool,
+    ) -> Option<Arc<Committer>> {
+        let shared = self.shared();
+        // The lower limit keeps a log whose flushes vary in size from moving in every round.
+        let bytes_max = shared.entry_bytes_max.load(Ordering::Relaxed) / 2;
+        log.journal_bytes().filter(|bytes| *bytes <= bytes_max)?;
+        shared.is_in_use.store(true, Ordering::Relaxed);
+        if !log.has_journal_lease() {
+            // Without a lease the log keeps syncing its segment. A disk failure fails that sync.
+            log.create_journal_lease(&shared.journal).ok();
+            return None;
+        }
+        self.other().filter(|_| !was_handed_over && shared.journal.is_usable())
+    }
+
+    /// Writes a journal record durably and measures the write.
+    pub(super) fn write_record(&self, record: JournalWrite<'_>) -> Result<(), LogError> {
+        let shared = self.shared();
+        let (bytes, begun) = (record.bytes(), shared.env.clock.monotonic());
+        let result = record.write();
+        if bytes > 0 {
+            let mut cost = locked(&shared.cost);
+            cost.note_write(bytes, shared.env.clock.monotonic() - begun);
+            shared.entry_bytes_max.store(cost.entry_bytes_max(), Ordering::Relaxed);
+        }
+        shared.is_in_use.store(true, Ordering::Relaxed);
+        result
+    }
+
+    /// Starts the background work that the last round made necessary: recycling a journal file, and
+    /// the delayed sync of the journaled segments.
+    pub(super) fn schedule_maintenance(&self) {
+        let shared = self.shared();
+        if !shared.is_in_use.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        if shared.journal.start_recycling() {
+            shared.in_background(Journal::recycle);
+        }
+        if shared.is_sync_scheduled.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let Env { clock, spawn, .. } = &shared.env;
+        let due = clock.sleep_until(clock.monotonic() + SEGMENT_SYNC_DELAY);
+        let lane = Arc::downgrade(shared);
+        let sync = async move {
+            due.await;
+            if let Some(lane) = lane.upgrade() {
+                lane.is_sync_scheduled.store(false, Ordering::Release);
+                lane.in_background(Journal::sync_segments);
+            }
+        };
+        spawn.spawn("journal", Box::pin(sync));
+    }
+}
