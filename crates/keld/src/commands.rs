@@ -18,6 +18,11 @@ pub(crate) fn all() -> Command {
         .subcommand(Command::new("random-uuid").about("Print a random cluster ID"))
         .subcommand(Command::new("info").about("Describe the log directories").arg(file()))
         .subcommand(
+            Command::new("recover")
+                .about("Replay the journal after a power loss, before another broker takes over")
+                .arg(file()),
+        )
+        .subcommand(
             Command::new("format")
                 .about("Format the log directories; `keld storage --help` lists all flags")
                 .arg(file()),

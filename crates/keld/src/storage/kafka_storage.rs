@@ -3,6 +3,7 @@
 //! [`run`] takes the arguments after the program's name. `keld-quorum` does the formatting itself.
 
 mod arguments;
+mod recover;
 mod scram;
 
 #[cfg(test)]
@@ -61,6 +62,10 @@ fn run_parsed(
         Invocation::Info { config } => {
             let config = read_config(env, &config)?;
             info(env, &all_directories(&config), out)
+        }
+        Invocation::Recover { config, is_json } => {
+            let config = read_config(env, &config)?;
+            recover::run(env, &config.log_dirs, is_json, out, errors)
         }
         Invocation::Format(arguments) => {
             let config = read_config(env, &arguments.config)?;

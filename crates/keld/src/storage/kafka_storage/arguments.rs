@@ -4,7 +4,7 @@ use keld_quorum::StorageError;
 use std::path::PathBuf;
 
 pub(crate) const HELP: &str = "\
-usage: kafka-storage [-h] {info,format,version-mapping,feature-dependencies,random-uuid} ...
+usage: kafka-storage [-h] {info,format,version-mapping,feature-dependencies,random-uuid,recover} ...
 
 The Kafka storage tool.
 
@@ -24,6 +24,10 @@ commands:
   feature-dependencies   Look up dependencies for a given feature version.
       -f, --feature FEATURE=LEVEL
   random-uuid            Print a random UUID.
+  recover                Replay the journal of a stopped node, so that Apache Kafka or an older
+                         Keld finds every acknowledged record after a power loss.
+      -c, --config CONFIG
+      -j, --json
 ";
 
 /// A parsed subcommand of `keld storage`, with its arguments.
@@ -35,6 +39,7 @@ pub(super) enum Invocation {
     VersionMapping { release: Option<String> },
     FeatureDependencies { features: Vec<String> },
     RandomUuid,
+    Recover { config: PathBuf, is_json: bool },
 }
 
 /// The command-line flags of `keld storage format`.
@@ -71,6 +76,7 @@ const FEATURE: Flag = ("--feature", "-f", true);
 const STANDALONE: Flag = ("--standalone", "-s", false);
 const NO_CONTROLLERS: Flag = ("--no-initial-controllers", "-N", false);
 const CONTROLLERS: Flag = ("--initial-controllers", "-I", true);
+const JSON: Flag = ("--json", "-j", false);
 
 pub(super) fn parse(arguments: &[String]) -> Result<Invocation, StorageError> {
     let Some((command, rest)) = arguments.split_first() else {
@@ -93,10 +99,11 @@ pub(super) fn parse(arguments: &[String]) -> Result<Invocation, StorageError> {
         "version-mapping" => &[RELEASE],
         "feature-dependencies" => &[FEATURE],
         "random-uuid" => &[],
+        "recover" => &[CONFIG, JSON],
         other => {
             return Err(usage(&format!(
                 "argument command: invalid choice: '{other}' (choose from 'info', 'format', \
-                 'version-mapping', 'feature-dependencies', 'random-uuid')"
+                 'version-mapping', 'feature-dependencies', 'random-uuid', 'recover')"
             )));
         }
     };
@@ -112,6 +119,10 @@ pub(super) fn parse(arguments: &[String]) -> Result<Invocation, StorageError> {
             Ok(Invocation::FeatureDependencies { features: given.all(FEATURE) })
         }
         "random-uuid" => Ok(Invocation::RandomUuid),
+        "recover" => Ok(Invocation::Recover {
+            config: given.required(CONFIG)?.into(),
+            is_json: given.has(JSON),
+        }),
         _ => format_arguments(&given).map(|parsed| Invocation::Format(Box::new(parsed))),
     }
 }

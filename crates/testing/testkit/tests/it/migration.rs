@@ -1,6 +1,7 @@
 //! In-place migration: Keld starts on Apache Kafka's data directory and vice versa, after a clean
 //! shutdown and after `kill -9`.
 
+mod journal;
 pub(crate) mod streams_member;
 
 use crate::support::{content, numbered, offsets, produce, read, records, start, unique};
@@ -172,8 +173,7 @@ fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Val
     (topic, sent)
 }
 
-/// Appends zeros to the topic's active log segment. A busy Keld node zero-fills its segments ahead
-/// of writes, but the test's disk may have been too slow to trigger that.
+/// Appends zeros to the topic's active log segment, as a busy node of format version 2 left them.
 fn end_in_zeros(node: &TestNode, topic: &str) {
     let files = fs::read_dir(node.log_dir().join(format!("{topic}-0"))).expect("the partition");
     let paths = files.map(|file| file.expect("a file").path());

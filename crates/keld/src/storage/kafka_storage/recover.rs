@@ -1,0 +1,84 @@
+//! `keld storage recover`: replays the journals of a stopped node's log directories.
+
+use keld_env::Env;
+use keld_log::{JournalReplay, LogDirectory, LogError};
+use keld_quorum::StorageError;
+use serde_json::{Value, json};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Recovers each directory and prints the results. The exit code is 1 if a directory could not be
+/// recovered or acknowledged records are lost.
+pub(super) fn run(
+    env: &Env,
+    dirs: &[PathBuf],
+    is_json: bool,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<u8, StorageError> {
+    let width = dirs.iter().map(|dir| dir.display().to_string().len()).max().unwrap_or(0).max(9);
+    if !is_json {
+        writeln!(
+            out,
+            "{:width$}  {:8}  {:>17}  {:>14}",
+            "DIRECTORY", "JOURNAL", "RESTORED SEGMENTS", "RESTORED BYTES"
+        )?;
+    }
+    let (mut rows, mut problems) = (Vec::new(), Vec::new());
+    for dir in dirs {
+        let result = LogDirectory::recover(Arc::clone(&env.disk), dir.clone());
+        let row = row(dir, &result);
+        if !is_json {
+            let number = |key: &str| row[key].as_u64().map_or("-".to_owned(), |it| it.to_string());
+            let (state, dir) =
+                (row["journal"].as_str().unwrap_or_default(), dir.display().to_string());
+            let (segments, bytes) = (number("restored_segments"), number("restored_bytes"));
+            writeln!(out, "{dir:width$}  {state:8}  {segments:>17}  {bytes:>14}")?;
+        }
+        rows.push(row);
+        problems.extend(problem(dir, &result));
+    }
+    if is_json {
+        writeln!(out, "{:#}", Value::Array(rows))?;
+    }
+    problems.iter().try_for_each(|problem| writeln!(errors, "{problem}"))?;
+    Ok(u8::from(!problems.is_empty()))
+}
+
+fn row(dir: &Path, result: &Result<JournalReplay, LogError>) -> Value {
+    let directory = dir.display().to_string();
+    match result {
+        Ok(replay) => json!({
+            "directory": directory,
+            "journal": if replay.was_found { "replayed" } else { "none" },
+            "restored_segments": replay.restored_segments,
+            "restored_bytes": replay.restored_bytes,
+            "damaged_partitions": damaged(replay),
+        }),
+        Err(error) => {
+            json!({ "directory": directory, "journal": "failed", "error": error.to_string() })
+        }
+    }
+}
+
+fn damaged(replay: &JournalReplay) -> Vec<String> {
+    replay.damaged.iter().map(ToString::to_string).collect()
+}
+
+/// Describes what went wrong in a directory and what the operator should do next.
+fn problem(dir: &Path, result: &Result<JournalReplay, LogError>) -> Option<String> {
+    let dir = dir.display();
+    match result {
+        Ok(replay) if replay.damaged.is_empty() => None,
+        Ok(replay) => Some(format!(
+            "{dir}: the journal is damaged, and acknowledged records of {} are lost; check the \
+             disk, and restore these partitions from another replica",
+            damaged(replay).join(", ")
+        )),
+        Err(LogError::Locked { .. }) => {
+            Some(format!("{dir} is in use; stop the node first. A running node needs no recovery"))
+        }
+        Err(error) => Some(format!("{dir}: {error}; fix that and run the command again")),
+    }
+}
