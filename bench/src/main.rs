@@ -13,6 +13,7 @@ mod external_programs;
 mod footprint_broker;
 mod fsync_strategies;
 mod http;
+mod machine_floor;
 mod machine_noise;
 mod measurement;
 mod metric;

@@ -7,6 +7,7 @@ mod cluster_restart;
 mod compaction;
 mod compression;
 mod console;
+mod defaults;
 mod failover;
 mod fan_out;
 mod fixed_rate_producer;
@@ -59,6 +60,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         streams::SCENARIO,
         acl_overhead::SCENARIO,
         tuned_kafka::SCENARIO,
+        defaults::SCENARIO,
         replication::SCENARIO,
         failover::SCENARIO,
         compaction::SCENARIO,

@@ -76,17 +76,27 @@ fn cases(plan: Plan) -> Vec<Case> {
     {
         let requests = plan.amount(requests);
         let run = move |testbed: &mut Testbed, subject| {
-            let topic = testbed.fresh_topic(subject, 16, &[])?;
-            let address = testbed.address(subject)?;
-            set_offsets_durability(address, subject)?;
-            let mut client = testbed.tools().raw("offset-commit", address, &topic)?;
-            client.args(["--partitions", "16", "--requests", &requests.to_string()]);
-            client.args(["--connections", &connections.to_string()]);
-            testbed.measure(subject, client)
+            commit_offsets(testbed, subject, connections, requests)
         };
         cases.push(requests_case(name, &DEFAULTS, run));
     }
     cases
+}
+
+/// Sends OffsetCommit requests for 16 partitions, with one group per connection.
+pub(super) fn commit_offsets(
+    testbed: &mut Testbed,
+    subject: Subject,
+    connections: u32,
+    requests: u64,
+) -> anyhow::Result<Metrics> {
+    let topic = testbed.fresh_topic(subject, 16, &[])?;
+    let address = testbed.address(subject)?;
+    set_offsets_durability(address, subject)?;
+    let mut client = testbed.tools().raw("offset-commit", address, &topic)?;
+    client.args(["--partitions", "16", "--requests", &requests.to_string()]);
+    client.args(["--connections", &connections.to_string()]);
+    testbed.measure(subject, client)
 }
 
 fn requests_case(

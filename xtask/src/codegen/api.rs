@@ -132,7 +132,8 @@ fn enum_of<'a>(apis: &'a [Api<'a>], name: &str, part: impl Fn(&'a Api<'a>) -> &'
     let mut out = format!("#[derive(Clone, Debug, PartialEq)]\npub enum {name} {{\n");
     let kind = name.to_lowercase();
     for api in apis {
-        let _ = writeln!(out, "/// The {kind} body of the {0} API.\n{0}({1}),", api.name, part(api));
+        let _ =
+            writeln!(out, "/// The {kind} body of the {0} API.\n{0}({1}),", api.name, part(api));
     }
     let _ = write!(
         out,

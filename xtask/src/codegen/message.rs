@@ -142,7 +142,8 @@ impl Layout<'_> {
     }
 
     fn documentation(&self, field: &Field) -> String {
-        let mut text = format!("/// This field is encoded in schema versions {}", self.present(field));
+        let mut text =
+            format!("/// This field is encoded in schema versions {}", self.present(field));
         let nullable = field.nullable.intersect(self.present(field));
         if !nullable.is_empty() {
             let _ = write!(text, ", may be null in versions {nullable}");
