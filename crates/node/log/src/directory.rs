@@ -158,8 +158,11 @@ impl LogDirectory {
         &self.replayed
     }
 
-    /// Gives the directory a journal of at most `bytes_max` bytes. `seed` must be random. Returns
-    /// `None` if the system cannot sync a whole volume, which the journal needs for closed files.
+    /// Creates the log directory's write-ahead journal, of at most `bytes_max` bytes. `seed` must
+    /// be random, so that clients cannot forge journal records.
+    ///
+    /// Returns `None` if the system cannot sync a whole file system in one call. The journal needs
+    /// that to sync segments whose files were closed.
     pub fn start_journal(&self, bytes_max: u64, seed: u64) -> Option<Arc<Journal>> {
         self.shared.volume.as_ref()?;
         let new = || Arc::new(Journal::new(Arc::clone(&self.shared), bytes_max, seed));

@@ -44,8 +44,8 @@ impl LeaderEpochCache {
         self.entries.first().copied()
     }
 
-    /// Returns the newest leader epoch that began before the offset `start`, provided that it is
-    /// newer than `epoch`.
+    /// Looks up the newest leader epoch that began before the offset `start`. Returns it if it is
+    /// newer than `epoch`, which means that `epoch` is stale and cannot begin at `start`.
     pub(crate) fn newer_before(&self, epoch: LeaderEpoch, start: Offset) -> Option<LeaderEpoch> {
         let before = self.entries.iter().rev().find(|(_, at)| *at < start);
         before.map(|(known, _)| *known).filter(|known| epoch.get() >= 0 && *known > epoch)

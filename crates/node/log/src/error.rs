@@ -131,7 +131,7 @@ pub enum LogError {
         "offset {offset} of {partition} is in remote storage: the local log starts at {local_start}"
     )]
     Remote {
-        /// The tiered partition.
+        /// The partition whose requested offset is only in remote storage.
         partition: TopicPartition,
         /// The requested offset.
         offset: Offset,
@@ -231,7 +231,7 @@ impl LogError {
     }
 }
 
-/// An index of a segment that cannot be decoded.
+/// The error returned when a segment's index or producer snapshot cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid {index}: {reason}")]
 pub struct InvalidIndex {

@@ -96,8 +96,9 @@ impl FreeSpace {
         }
     }
 
-    /// Records that a write of `bytes` succeeded without a prior free space check. If no larger
-    /// write has failed with `ENOSPC`, the earlier `ENOSPC` failures are forgotten.
+    /// Records that a write of `bytes` bytes succeeded without a prior free space check. This
+    /// clears the earlier `ENOSPC` failures if the write is at least as large as every write that
+    /// failed.
     pub(crate) fn note_written(&self, dir: &Path, bytes: u64) {
         let refused = self.refused_bytes.load(Ordering::Relaxed);
         if refused > 0 && bytes >= refused {
@@ -126,8 +127,9 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Calls `take` on a 4 GiB volume with `usable` bytes free. Also returns whether space was
-    /// queried.
+    /// Asks `space` whether `bytes` may be appended while leaving `reserve` bytes free, on a 4 GiB
+    /// volume with `usable` bytes free. The error holds the number of missing bytes. Also returns
+    /// whether the disk's free space was queried.
     fn take(space: &FreeSpace, reserve: u64, bytes: u64, usable: u64) -> (Result<(), u64>, bool) {
         let asked = Cell::new(false);
         let ask = || {

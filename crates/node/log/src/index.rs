@@ -84,7 +84,7 @@ impl IndexEntry for TimeEntry {
 /// A segment's offset index or time index, which is either held in memory or only on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Index<E> {
-    /// The index entries are in memory, oldest first.
+    /// A segment's index entries are held in memory, oldest first.
     Memory(Vec<E>),
     /// The index entries are only in the index file on disk.
     File,

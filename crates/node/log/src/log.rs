@@ -81,7 +81,8 @@ struct DamageLocation {
     range: DamagedRange,
     /// The byte position in the segment file at which the corrupt data starts.
     start: u64,
-    /// Position of the next valid batch in the segment, if any.
+    /// The byte position in the segment file at which the corrupt data ends and the next valid
+    /// batch starts. `None` if the segment has no later valid batch.
     end: Option<u64>,
 }
 
@@ -316,7 +317,8 @@ impl PartitionLog {
         LogError::OffsetOutOfRange { partition, offset, start: self.log_start, end }
     }
 
-    /// The error for a read of an offset that is not on local disk.
+    /// Returns the error for a read of an offset that is not on local disk: either the offset is
+    /// only in remote storage, or it is out of range.
     #[cold]
     fn not_local(&self, offset: Offset) -> LogError {
         if (self.log_start..self.local_start).contains(&offset) {
@@ -326,8 +328,8 @@ impl PartitionLog {
         self.out_of_range(offset, self.log_end)
     }
 
-    /// Advances the local start offset to `offset`, and with it the log start offset unless the log
-    /// is tiered.
+    /// Advances the first offset that is read from local disk to `offset`. Unless the log is
+    /// tiered, the log start offset advances with it.
     fn raise_local_start(&mut self, offset: Offset) {
         self.local_start = self.local_start.max(offset);
         if !self.config.tiered {

@@ -1,4 +1,5 @@
-//! Decodes the index files of a segment from bytes, as they come from remote storage.
+//! Decodes a segment's indexes and producer snapshot from bytes that were downloaded from remote
+//! storage.
 
 use crate::checkpoint;
 use crate::error::InvalidIndex;
@@ -38,14 +39,15 @@ pub fn decode_aborted(bytes: &[u8]) -> Result<Vec<AbortedTxn>, InvalidIndex> {
     entries.iter().map(decode).collect()
 }
 
-/// The entries of the offset index of the segment at `base`: a batch's last offset and position.
+/// Decodes `bytes`, the offset index of the segment with base offset `base`. Each item is a batch's
+/// last offset and the batch's byte position in the segment.
 pub fn offset_index_entries(base: Offset, bytes: &[u8]) -> impl Iterator<Item = (Offset, u64)> {
     let entries = bytes.chunks_exact(OffsetEntry::SIZE).map(OffsetEntry::decode);
     entries.map(move |entry| (base + i64::from(entry.relative_offset), entry.position.into()))
 }
 
-/// The entries of the time index of the segment at `base`: the largest timestamp so far and its
-/// offset.
+/// Decodes `bytes`, the time index of the segment with base offset `base`. Each item is the largest
+/// timestamp up to that point in the segment, and its offset.
 pub fn time_index_entries(base: Offset, bytes: &[u8]) -> impl Iterator<Item = (i64, Offset)> {
     let entries = bytes.chunks_exact(TimeEntry::SIZE).map(TimeEntry::decode);
     entries.map(move |entry| (entry.timestamp, base + i64::from(entry.relative_offset)))

@@ -111,7 +111,8 @@ impl Segment {
         self.base_offset + i64::from(relative)
     }
 
-    /// Whether the append must go to a new segment.
+    /// Whether the append described by `growth` must go to a new segment, because this one would
+    /// exceed its size, age or index limits.
     pub(crate) fn must_roll(&self, growth: &PendingAppend, config: &LogConfig) -> bool {
         let waited = match self.first_timestamp {
             Some(first) if first >= 0 => growth.max_timestamp.saturating_sub(first),

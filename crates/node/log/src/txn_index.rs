@@ -55,7 +55,7 @@ impl AbortedTxn {
         bytes
     }
 
-    /// Decodes an entry. Returns `None` for an unknown version.
+    /// Decodes one entry of a `.txnindex` file. Returns `None` for an unknown format version.
     pub(crate) fn decode(bytes: &[u8; ENTRY_LENGTH]) -> Option<Self> {
         let (version, rest) = bytes.split_at(2);
         let mut fields = rest.chunks_exact(8).map(|field| {

@@ -169,7 +169,7 @@ pub(crate) enum EndReason {
     Closed(&'static str),
     /// The client sent an invalid frame.
     Invalid(String),
-    /// Reading or writing failed.
+    /// Reading from or writing to the client's socket failed.
     Failed(io::Error),
 }
 

@@ -50,9 +50,10 @@ impl IdleConnections {
         self.held().remove(&quiet.key);
     }
 
-    /// Makes room in a list of evictable connections that may hold `max` entries. If the list is
-    /// full, evicts the oldest connection and returns its ID. Returns `Ok(None)` if the list is not
-    /// full. Fails if the list is full and even its oldest entry was added at or after `until`.
+    /// Makes room for one more entry in this list of evictable connections, which may hold `max`
+    /// entries. Returns `Ok(None)` if the list is not full. Otherwise evicts the oldest connection
+    /// and returns its ID. Only a connection that was added before the time `until` may be evicted,
+    /// and the call fails if there is none.
     pub(crate) fn make_room(&self, max: usize, until: Monotonic) -> Result<Option<u64>, ()> {
         let mut held = self.held();
         if held.len() < max {

@@ -74,7 +74,8 @@ struct Holder {
 pub struct Account {
     memory: Arc<MemoryPool>,
     connection: u64,
-    /// Bytes the connection may use without reserving more.
+    /// The bytes of memory that the connection may use before it must reserve more from the request
+    /// memory pool.
     allowed: usize,
     /// The bytes of request memory that the connection uses outside its read buffer.
     busy: usize,
@@ -264,8 +265,8 @@ impl Account {
         self.allowed - FREE_BYTES
     }
 
-    /// Reserves memory for the next read. Returns the buffer to read into and the maximum bytes to
-    /// read.
+    /// Reserves request memory for the connection's next socket read. Returns the buffer to read
+    /// into and the maximum number of bytes to read.
     #[inline]
     pub fn poll_room<'a>(
         &mut self,

@@ -28,8 +28,9 @@ pub enum ActiveController {
         epoch: LeaderEpoch,
         /// The connection to the leader's controller listener.
         peer: Peer,
-        /// A second connection, for clients' requests. A heartbeat that times out closes `peer`,
-        /// and a forwarded request that was in flight there would be applied twice.
+        /// A second connection to the active controller, used for requests that are forwarded from
+        /// clients. They cannot share the `peer` connection, because a heartbeat timeout closes it.
+        /// A forwarded request that was in flight there would then be applied twice.
         forwarding: Peer,
     },
 }

@@ -132,8 +132,9 @@ struct Driver {
     inbox: Inbox,
     publications: mpsc::Sender<Publication>,
     identity: Arc<ClientContext>,
-    /// The `complete_as_of` time and `is_active_controller` flag that were last sent to the node
-    /// together with committed metadata changes.
+    /// The two values that the last publication of committed metadata reported: the time as of
+    /// which the metadata was up to date (`complete_as_of`), and whether this node was the active
+    /// controller.
     published_progress: (Option<Monotonic>, bool),
 }
 

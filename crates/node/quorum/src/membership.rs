@@ -60,7 +60,8 @@ impl Core {
         self.flush(now_ms)
     }
 
-    /// Replies to the pending voter change once it is committed or leadership is lost.
+    /// Replies to the pending request to change the voter set: with success once the change is
+    /// committed, or with an error once this node is no longer the leader.
     pub(crate) fn settle_voter_change(&mut self) -> Result<(), QuorumError> {
         let Some((offset, reply)) = self.voter_change.take() else { return Ok(()) };
         if self.raft.high_watermark().is_some_and(|known| known > offset) {

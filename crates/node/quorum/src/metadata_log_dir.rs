@@ -54,8 +54,8 @@ pub enum MisplacedMetadata {
     Several {
         /// One of several directories that each contain a metadata log.
         first: PathBuf,
-        /// A second directory that contains a metadata log. Its log ends at the same offset as the
-        /// log in the `first` directory, or later.
+        /// A second directory that contains a metadata log. That log is at least as up to date, by
+        /// end offset, as the one in the directory `first`.
         other: PathBuf,
     },
     /// There are partitions on disk but no metadata log.

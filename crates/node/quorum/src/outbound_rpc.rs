@@ -82,7 +82,7 @@ pub(crate) enum RpcError {
         /// The error code in the response.
         code: ErrorCode,
     },
-    /// The response does not contain exactly one partition.
+    /// The response to a Raft request does not contain exactly one partition, the metadata log's.
     #[error("{api} response lacks the metadata partition")]
     Shape {
         /// The name of the Kafka API whose response was malformed.

@@ -1,6 +1,6 @@
 //! The inputs and effects of the Raft state machine.
 
-use crate::election::ElectionState;
+use crate::election_state::ElectionState;
 use crate::log_view::{BatchSummary, OffsetAndEpoch};
 use crate::message::{EpochReply, FetchReply, Request, Response};
 use crate::quorum::{ReplicaKey, RequestId, VoterSet};

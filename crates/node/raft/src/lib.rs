@@ -15,7 +15,7 @@
 //! removed one at a time through log records, which take effect when appended (KIP-853).
 
 mod effect;
-mod election;
+mod election_state;
 mod error;
 mod log_view;
 mod message;
@@ -24,7 +24,7 @@ mod quorum;
 mod role;
 
 pub use effect::{Effect, Input};
-pub use election::ElectionState;
+pub use election_state::ElectionState;
 pub use error::RaftError;
 pub use log_view::{BatchSummary, LogView, OffsetAndEpoch};
 pub use message::{

@@ -40,9 +40,9 @@ pub struct BatchSummary {
 pub(crate) enum FetchValidation {
     /// The follower's log is a prefix of the leader's.
     Valid,
-    /// The follower's log diverges from the leader's. Holds an epoch and its end offset in the
-    /// leader's log, from which the follower determines where to truncate. It is the leader's
-    /// largest epoch that is not above the follower's last epoch.
+    /// The follower's log diverges from the leader's. Holds the leader's largest epoch that is not
+    /// above the follower's last epoch, with that epoch's end offset in the leader's log. The
+    /// follower uses them to determine where to truncate.
     Diverging(OffsetAndEpoch),
     /// The follower needs records that now exist only in this snapshot.
     Snapshot(OffsetAndEpoch),
@@ -190,7 +190,8 @@ impl LogView {
         FetchValidation::Valid
     }
 
-    /// Resets the view to an empty log that starts at the end of `snapshot`.
+    /// Resets the state machine's view of the Raft log to an empty log that starts at the end of
+    /// `snapshot`.
     pub(crate) fn install(&mut self, snapshot: OffsetAndEpoch) {
         self.log_start = snapshot.offset;
         self.flushed = snapshot.offset;

@@ -181,9 +181,9 @@ pub enum FetchOutcome {
     /// The Fetch response has zero or more record batches, starting at the fetch offset. This holds
     /// their offsets and epochs, and their bytes are passed separately.
     Records(Vec<BatchSummary>),
-    /// The follower's log diverges from the leader's. Holds an epoch and its end offset in the
-    /// leader's log, from which the follower determines where to truncate. It is the leader's
-    /// largest epoch that is not above the follower's last epoch.
+    /// The follower's log diverges from the leader's. Holds the leader's largest epoch that is not
+    /// above the follower's last epoch, with that epoch's end offset in the leader's log. The
+    /// follower uses them to determine where to truncate.
     Diverging(OffsetAndEpoch),
     /// The follower must fetch this snapshot first.
     Snapshot(OffsetAndEpoch),

@@ -8,7 +8,7 @@ mod membership;
 pub use membership::{VoterChange, VoterChangeError};
 
 use crate::effect::{Effect, Input};
-use crate::election::ElectionState;
+use crate::election_state::ElectionState;
 use crate::error::RaftError;
 use crate::log_view::LogView;
 use crate::message::{EpochReply, RaftCode, Request, Response};

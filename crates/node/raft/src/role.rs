@@ -132,7 +132,8 @@ pub(crate) struct Follower {
     pub(crate) leader: BrokerId,
     pub(crate) fetch_timeout_at: Millis,
     pub(crate) has_fetched: bool,
-    /// The snapshot that is being fetched instead of the log.
+    /// The download in progress, if this follower is fetching a snapshot from the leader instead of
+    /// log records.
     pub(crate) snapshot: Option<SnapshotFetch>,
 }
 

@@ -78,7 +78,8 @@ impl Partition {
         self.append_if(append, |_, _, _| Ok(()))
     }
 
-    /// Appends a batch as the leader. If `expected` is given, the log end offset must equal it.
+    /// Appends a batch as the leader. If `expected` is given, the append fails unless the log end
+    /// offset equals it.
     pub fn append_at(
         self: &Arc<Self>,
         append: &Append<'_>,

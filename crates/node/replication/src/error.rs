@@ -183,7 +183,9 @@ impl From<AppendError> for PartitionError {
     }
 }
 
-/// Why a mirror of `link` refuses writes, and what to do. A restore uses a reserved link name.
+/// Returns the error text that explains why a mirror topic of the cluster link `link` is read-only,
+/// and how to make it writable. The reserved link name `keld.restore` means that `keld restore` is
+/// restoring the topic.
 fn read_only_reason(link: &str) -> String {
     match link {
         "keld.restore" => "is being restored and is read-only until `keld restore` has finished; \

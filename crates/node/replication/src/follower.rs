@@ -197,16 +197,18 @@ impl Partition {
         Ok(Some(Truncated { log_end, is_below_high_watermark: false }))
     }
 
-    /// Whether this replica has lost its newest records, so that it cannot append any more.
+    /// Whether the newest records of this replica's log were lost, for example because a segment
+    /// file was removed. The log then rejects appends.
     pub fn has_lost_tail(&self) -> bool {
         self.peek(|state| state.log.as_ref().and_then(PartitionLog::lost_tail).is_some())
     }
 
     /// Truncates a follower's log where its lost records begin, so that it fetches them again.
-    /// Returns `None` if no records are lost or `asked` is stale. Blocks on I/O.
+    /// Returns `None` if no records are lost, or if `asked` is no longer the follower's fetch
+    /// position. Blocks on I/O.
     ///
-    /// The replica must be outside the ISR and the ELR: otherwise it could be elected with the
-    /// shorter log, and make the other replicas truncate theirs.
+    /// The replica must be outside the ISR and the eligible leader replicas (ELR). Otherwise it
+    /// could be elected with the shorter log, and make the other replicas truncate theirs.
     pub fn truncate_lost_tail(
         &self,
         asked: &FollowerPosition,
@@ -339,7 +341,8 @@ impl State {
         Ok(Some(target.min(log.log_end_offset())))
     }
 
-    /// Builds the error for an invalid leader response.
+    /// Builds the error with which a follower rejects an inconsistent Fetch response from its
+    /// leader.
     pub(crate) fn refused(&self, reason: String) -> PartitionError {
         PartitionError::RefusedAnswer { partition: self.partition.clone(), reason }
     }

@@ -3,9 +3,9 @@
 //! Invariants: there is at most one [`RemoteReplica`] per broker and none for the leader itself.
 //! Fetches with a stale broker epoch do not update it.
 
-use crate::cluster_interface::{BrokerStatus, ReplicationContext};
 use crate::delayed_fetch::Waiters;
 use crate::isr::IsrChange;
+use crate::replication_context::{BrokerStatus, ReplicationContext};
 use crate::session_notifier::SessionWatchers;
 use keld_types::{BrokerEpoch, BrokerId, InjectedBug, Offset};
 use std::collections::VecDeque;
@@ -310,9 +310,9 @@ impl Followers {
         self.idle_sessions.notify(|waker| woken.push(waker));
     }
 
-    /// Returns an upper bound on the bytes that become readable when the high watermark advances to
-    /// `high_watermark`. An append that is only partly below it counts in full, both now and at the
-    /// next advance.
+    /// Returns an upper bound on the bytes that consumers can newly read when the high watermark
+    /// advances to `high_watermark`. If the new high watermark falls inside an append, that whole
+    /// append is counted now and again at the next advance.
     pub(crate) fn take_readable(&mut self, high_watermark: Offset) -> usize {
         let mut bytes = 0_usize;
         while let Some((end, size)) = self.uncommitted.front() {

@@ -66,7 +66,8 @@ pub(crate) enum IsrErrorAction {
     /// The controller may have applied the ISR change, so the leader keeps it pending until the
     /// next metadata update.
     Await,
-    /// The leader sends the ISR change to the controller again.
+    /// The leader handles the AlterPartition error by sending the same ISR change to the controller
+    /// again.
     Retry,
 }
 

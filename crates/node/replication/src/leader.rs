@@ -1,12 +1,12 @@
 //! The leader role of a replicated partition: follower fetches, ISR changes and DeleteRecords.
 
-use crate::cluster_interface::ReplicationContext;
 use crate::delayed_fetch::ObservedState;
 use crate::error::PartitionError;
 use crate::follower_progress::{FollowerFetch, RemoteReplica};
 use crate::isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
 use crate::partition::Partition;
 use crate::read::{Blocking, Read, ReadRequest, ServedBy};
+use crate::replication_context::ReplicationContext;
 use crate::session_notifier::SessionNotifier;
 use crate::state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
@@ -301,8 +301,8 @@ impl Partition {
         Ok(Deleted { offset, low_watermark, leader_epoch })
     }
 
-    /// Returns a future that completes when every live replica has deleted the records below the
-    /// offset in `deleted`.
+    /// Returns a future that completes when every live replica has applied a DeleteRecords request.
+    /// `deleted` is the leader's result for that request, and holds the offset to delete up to.
     pub fn all_deleted(self: &Arc<Self>, deleted: Deleted) -> LowWatermarkWait {
         LowWatermarkWait { partition: Arc::clone(self), deleted, slot: None }
     }
@@ -338,7 +338,8 @@ impl State {
         Ok(())
     }
 
-    /// Applies the leader replication throttle to a follower's request.
+    /// Applies the leader replication throttle to a follower's read. Returns the read request,
+    /// limited to `allowance` if the follower is throttled, and how the throttle affected it.
     fn throttle(
         &self,
         request: &ReadRequest,

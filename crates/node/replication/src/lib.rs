@@ -8,7 +8,6 @@
 //! batches from another cluster (`mirror`). This crate does no networking.
 
 mod append;
-mod cluster_interface;
 mod delayed_fetch;
 mod dirty_partitions;
 mod error;
@@ -22,6 +21,7 @@ mod mirror;
 mod partition;
 mod read;
 mod replica_selector;
+mod replication_context;
 mod session_notifier;
 mod state;
 mod stats;
@@ -33,7 +33,6 @@ mod transactions;
 mod trim_partial_batch;
 
 pub use append::{Append, Appended, CommitBottleneck, Committed};
-pub use cluster_interface::{BrokerStatus, ReplicationContext};
 pub use delayed_fetch::{Changes, ObservedState, Waiter};
 pub use dirty_partitions::DirtyPartitions;
 pub use error::PartitionError;
@@ -49,6 +48,7 @@ pub use read::{
     Blocking, ListOffsetsResult, OffsetQuery, Offsets, Read, ReadFrom, ReadRequest, ServedBy,
 };
 pub use replica_selector::PreferredReplica;
+pub use replication_context::{BrokerStatus, ReplicationContext};
 pub use session_notifier::SessionNotifier;
 pub use state::{Leadership, Role};
 pub use stats::{CommitBlockers, PartitionStats};

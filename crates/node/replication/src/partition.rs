@@ -1,11 +1,11 @@
 //! The local replica of one partition.
 
-use crate::cluster_interface::ReplicationContext;
 use crate::delayed_fetch::Waiters;
 use crate::dirty_partitions::{DirtyFlag, DirtyPartitions};
 use crate::error::PartitionError;
 use crate::follower_progress::Followers;
 use crate::fsync_batching::GroupCommitters;
+use crate::replication_context::ReplicationContext;
 use crate::state::{Leadership, Role, State};
 use crate::tail_cache::{TailCache, TailCaches};
 use crate::throttle::ThrottledPartitions;
@@ -392,8 +392,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Describes why the replica cannot be fully served although its log directory is online. May
-    /// do file I/O.
+    /// Returns a message about any problem that affects only this replica, such as lost records or
+    /// a log that failed to open. An offline log directory is not reported here. May do file I/O.
     pub fn trouble(&self) -> Option<String> {
         let mut state = self.locked();
         match &mut state.log {

@@ -55,14 +55,16 @@ pub struct Offsets {
 /// The result of a partition read.
 #[derive(Clone, Debug)]
 pub struct Read {
-    /// The partition's offsets, from before the read.
+    /// The partition's log start offset, last stable offset, high watermark and log end offset, as
+    /// they were just before the read.
     pub offsets: Offsets,
-    /// The offset up to which the read was allowed, and the leader epoch at that time. Pass this to
-    /// [`Partition::watch`] to wait for newer records.
+    /// The offset up to which the read was allowed, such as the high watermark, and the leader
+    /// epoch at that time. Pass this to [`Partition::watch`] to wait for newer records.
     pub seen: ObservedState,
     /// The records. `None` if the client has diverged or is redirected to another replica.
     pub data: Option<FetchData>,
-    /// The diverging epoch and its end offset, if the client has records that this log lacks.
+    /// Set if the client has records that this log lacks. Holds the leader epoch and end offset
+    /// from which the client determines where to truncate.
     pub diverging: Option<EpochEndOffset>,
     /// How the replication throttle affected a follower's read.
     pub throttled: Throttled,
@@ -136,7 +138,9 @@ pub(crate) fn end_for(offsets: &Offsets, from: ReadFrom) -> Offset {
 }
 
 impl State {
-    /// Returns the log and leader epoch if this replica may serve the read.
+    /// Returns the partition's log and leader epoch for a read. Fails if `served_by` requires the
+    /// leader and this node is not the leader, or if `current_leader_epoch` is not the partition's
+    /// epoch.
     pub(crate) fn serving(
         &mut self,
         served_by: ServedBy,
@@ -244,9 +248,11 @@ impl Partition {
         Ok(Read { offsets, seen, data: Some(data?), diverging: None, throttled: Throttled::No })
     }
 
-    /// Registers the delayed fetch `waiter` to be notified of new data in this partition, which
-    /// `token` identifies to the caller. Returns `false` if the partition changed since the read
-    /// that returned `seen`, in which case the caller must read again.
+    /// Registers the delayed fetch `waiter` to be notified of new data in this partition. The
+    /// notification carries `token`, so that the caller can tell its partitions apart.
+    ///
+    /// `seen` is the partition state that the caller's last read returned. Returns `false` if the
+    /// partition has changed since, in which case the caller must read again.
     pub fn watch(
         &self,
         waiter: &Arc<Waiter>,
@@ -369,16 +375,19 @@ impl Partition {
         }
     }
 
-    /// If appended records wait only for this leader's disk sync to be committed, starts the sync
-    /// now and returns a future that completes when they are committed. A producer with `acks=1`
-    /// may already have been acknowledged for those records.
+    /// Checks whether this leader's disk sync is the only thing that keeps appended records from
+    /// being committed. If so, starts the sync now and returns a future that completes when they
+    /// are committed. A producer with `acks=1` may already have been acknowledged for those
+    /// records.
     pub fn pending_sync(self: &Arc<Self>) -> Option<Committed> {
         self.pending_sync_below(self.state(), Offset::new(i64::MAX))
     }
 
-    /// Like [`pending_sync`](Self::pending_sync), but only for records whose producer did not wait
-    /// for the commit. A fetch therefore never waits for `acks=all` writes. `seen` is the high
-    /// watermark of the caller's read: if such records were committed since, the future is ready.
+    /// Like [`pending_sync`](Self::pending_sync), but only for records that were produced with
+    /// `acks` 0 or 1. A fetch therefore never waits for `acks=all` writes.
+    ///
+    /// `seen` is the high watermark that the caller's read observed. If such records have been
+    /// committed since that read, the returned future is already complete.
     pub fn pending_acknowledged_sync(self: &Arc<Self>, seen: Offset) -> Option<Committed> {
         let state = self.state();
         let (limit, epoch) = (state.acknowledged_end, state.role.epoch());

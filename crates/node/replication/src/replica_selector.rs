@@ -14,7 +14,8 @@ use keld_types::BrokerId;
 pub struct PreferredReplica {
     /// The broker to fetch from.
     pub id: BrokerId,
-    /// The read result to return with the redirect: the leader's offsets and no records.
+    /// The read result to send to a consumer that is redirected to another replica. It has the
+    /// leader's high watermark and other log offsets, but no records.
     pub read: Read,
 }
 

@@ -7,13 +7,13 @@
 //! synced records count), or `held_at` while a required flush is outstanding. It never decreases
 //! while this node is the leader.
 
-use crate::cluster_interface::ReplicationContext;
 use crate::delayed_fetch::Waiters;
 use crate::dirty_partitions::DirtyFlag;
 use crate::error::PartitionError;
 use crate::follower_progress::Followers;
 use crate::fsync_batching::Committer;
 use crate::partition::{AckPolicy, Settings};
+use crate::replication_context::ReplicationContext;
 use crate::tail_cache::TailCache;
 use crate::transaction_verification::Verifications;
 use keld_env::{Clock, Monotonic};
@@ -88,7 +88,8 @@ pub(crate) struct State {
     /// The offset that the high watermark must not pass until a flush required by `flush.messages`
     /// completes.
     pub(crate) held_at: Option<Offset>,
-    /// The end of the last append that did not wait for its commit, because `acks` was 0 or 1.
+    /// The offset after the last append with `acks` 0 or 1. The producer of such an append does not
+    /// wait for it to be committed.
     pub(crate) acknowledged_end: Offset,
     /// The group committer that syncs the partitions of this log's directory to disk.
     pub(crate) committer: Option<Arc<Committer>>,

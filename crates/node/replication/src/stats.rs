@@ -35,7 +35,7 @@ pub struct PartitionStats {
 pub struct CommitBlockers {
     /// Whether the uncommitted appends still have to be synced to the leader's disk.
     pub is_disk: bool,
-    /// The in-sync replicas that have not fetched the appends yet.
+    /// The in-sync replicas that have not yet fetched the leader's uncommitted records.
     pub replicas: Vec<BrokerId>,
 }
 

@@ -285,8 +285,9 @@ impl TailCache {
 }
 
 impl CachedBatches {
-    /// Adds newly appended batches to the partition's tail cache. Returns `false` if the cache
-    /// should be dropped.
+    /// Adds newly appended batches to the partition's cache of recent batches. Returns `false` if
+    /// the cache should be dropped, for example because too many bytes were appended since it was
+    /// last read.
     fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) -> bool {
         let size = batches.iter().map(|batch| batch.header.size()).sum();
         let end = log.end_mark();

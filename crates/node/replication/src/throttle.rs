@@ -67,11 +67,11 @@ pub enum ThrottledPartitions {
 /// The effect of the replication throttle on one read or append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Throttled {
-    /// The replica is not throttled.
+    /// The replication throttle does not apply to this replica.
     No,
     /// The replica is throttled, and the transferred bytes count towards the replication quota.
     Counted,
-    /// No data was returned because the quota is exhausted.
+    /// The follower's fetch returned no data because the replication quota is exhausted.
     HeldBack,
 }
 
@@ -108,7 +108,8 @@ impl Allowance {
         }
     }
 
-    /// How long to wait before sending, if the quota is exhausted.
+    /// How long to wait before sending replication data, or `None` if the replication quota is not
+    /// exhausted.
     pub fn pause(self) -> Option<Duration> {
         match self {
             Self::Nothing(pause) => Some(pause),
@@ -128,8 +129,8 @@ impl RateWindow {
         self.samples.clear();
     }
 
-    /// Returns how long a sample counts towards the measured byte rate after its last update, which
-    /// is the length of the whole sampling window.
+    /// Returns the length of the whole sampling window. A sample stops counting towards the
+    /// measured byte rate this long after its last update.
     fn memory(&self) -> Duration {
         self.window.sample.saturating_mul(self.window.samples)
     }
@@ -141,7 +142,7 @@ impl RateWindow {
         }
     }
 
-    /// Records transferred bytes.
+    /// Adds `bytes` transferred at the time `now` to the measured byte rate.
     pub fn record(&mut self, bytes: u64, now: Monotonic) {
         self.forget(now);
         let open = |sample: &&mut Sample| now.saturating_sub(sample.began) < self.window.sample;

@@ -1,7 +1,8 @@
-//! The partition's side of tiered storage: exports, local trimming, and restarting a replica where
-//! the remote records end.
+//! Tiered storage operations on a partition: preparing segments for upload, deleting the local
+//! copies of uploaded segments, and restarting a replica's log where the records in remote storage
+//! end.
 //!
-//! The caller decides what to upload and trim. Scans and syncs run without the partition lock.
+//! The caller decides what to upload and delete. Scans and syncs run without the partition lock.
 
 use crate::delayed_fetch::ObservedState;
 use crate::error::PartitionError;
@@ -14,12 +15,14 @@ use keld_log::{
 };
 use keld_types::{LeaderEpoch, Offset};
 
-/// A consistent snapshot of a tiered replica, from which uploads and retention are planned.
+/// A consistent view of a tiered replica's offsets and local segments, used to decide which
+/// segments to upload and which to delete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TierState {
-    /// The leader epoch, if this node is the leader and holds its lease.
+    /// The leader epoch, or `None` unless this node is the partition's leader and the broker's
+    /// leadership lease is valid.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// The log start offset, which covers both tiers.
+    /// The log start offset: the first offset in either remote or local storage.
     pub log_start: Offset,
     /// The first offset on local disk.
     pub local_start: Offset,
@@ -35,14 +38,16 @@ pub struct TierState {
     pub segments: Vec<LocalSegment>,
 }
 
-/// A consistent snapshot of a replica, with which a reader finds and bounds its remote records.
+/// A consistent view of a replica's offsets and leader epochs. A read from remote storage uses it
+/// to find the right segments and the offset at which to stop.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteView {
-    /// The replica's offsets.
+    /// The replica's log start offset, last stable offset, high watermark and log end offset.
     pub offsets: Offsets,
     /// The first offset on local disk.
     pub local_start: Offset,
-    /// The offset up to which the reader may read, and the leader epoch.
+    /// The offset up to which the fetch may read, such as the high watermark, and the replica's
+    /// current leader epoch.
     pub seen: ObservedState,
     /// The leader epochs and their start offsets, oldest first.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
@@ -103,9 +108,9 @@ impl Partition {
         Ok(Some(found?))
     }
 
-    /// Verifies the segment at `base_offset` and returns it with its indexes. Returns `None` unless
-    /// it is a sealed segment that ends at or below the last stable offset. Blocks
-    /// while it reads the whole segment.
+    /// Prepares the segment at `base_offset` for upload to remote storage: verifies it and returns
+    /// it with its indexes. Returns `None` unless it is a sealed segment that ends at or below the
+    /// last stable offset. Blocks while it reads the whole segment.
     pub fn export_segment(
         &self,
         base_offset: Offset,
@@ -120,9 +125,10 @@ impl Partition {
         Ok(Some(exported?))
     }
 
-    /// Removes the sealed local segments that end at or below both `below` and the high watermark,
-    /// and returns their number. The caller guarantees that remote storage has all records from the
-    /// log start offset up to `below`. Blocks on I/O.
+    /// Deletes local segments that were uploaded to remote storage, and returns their number. It
+    /// deletes the sealed segments that end at or below both the offset `below` and the high
+    /// watermark. The caller guarantees that remote storage has all records from the log start
+    /// offset up to `below`. Blocks on I/O.
     pub fn trim_local(&self, below: Offset) -> Result<usize, PartitionError> {
         let Some(mut trim) = self.inspect_log(|log| Ok(log.plan_trim(below)))? else {
             return Ok(0);
@@ -156,8 +162,9 @@ impl Partition {
         Ok(moved)
     }
 
-    /// Continues a log that is empty and ends before `remote.end` after those remote records, in any
-    /// role. Returns `false` and changes nothing for any other log. Blocks on I/O.
+    /// Restarts an empty local log at `remote.end`, the offset after the records in remote storage.
+    /// Works on a leader or a follower. Returns `false` and changes nothing if the log has local
+    /// records or already reaches that offset. Blocks on I/O.
     pub fn restore_from_remote(&self, remote: &RemoteState) -> Result<bool, PartitionError> {
         let mut state = self.state();
         if state.log.as_ref().is_some_and(|log| {
@@ -180,8 +187,9 @@ impl Partition {
         Ok(true)
     }
 
-    /// Deletes a follower's log and continues it after the remote records of `remote`. Returns
-    /// `None` if the follower is no longer at `asked`, or already has those records. Blocks on I/O.
+    /// Deletes a follower's log and restarts it at `remote.end`, the offset after the records in
+    /// remote storage. Returns `None` if the follower already has those records, or if `asked` is
+    /// no longer its fetch position. Blocks on I/O.
     pub fn bootstrap_from_remote(
         &self,
         asked: &FollowerPosition,
@@ -196,8 +204,9 @@ impl Partition {
         Ok(Some(Truncated { log_end: remote.end, is_below_high_watermark: false }))
     }
 
-    /// Returns what a reader of remote records needs to know about this replica. Fails as a read by
-    /// the same caller would.
+    /// Returns the replica's offsets and leader epochs, which a read from remote storage needs.
+    /// Applies the same leadership and leader epoch checks as a local read with these arguments,
+    /// and fails with the same errors.
     pub fn remote_view(
         &self,
         served_by: ServedBy,
@@ -217,8 +226,8 @@ impl Partition {
         Ok(RemoteView { offsets, local_start: log.local_start_offset(), seen, epochs })
     }
 
-    /// Returns the aborted transactions that begin below `upper` and whose marker is at or above the
-    /// local offset `from`. Does not block on the disk.
+    /// Returns the aborted transactions that overlap the offsets `[from, upper)`, according to the
+    /// local transaction indexes. `from` must be on local disk. Does not block on the disk.
     pub fn locally_aborted(
         &self,
         from: Offset,

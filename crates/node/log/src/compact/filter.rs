@@ -229,8 +229,8 @@ impl FilterRules {
         self.retained.as_ref().map(|retained| block_index.ranges(header, retained))
     }
 
-    /// Filters the decompressed records in `payload`, appending a rewritten batch to `out` if
-    /// needed.
+    /// Removes the records that compaction discards from one decompressed batch, `payload`. If the
+    /// batch must be rewritten, appends the new batch to `out`.
     pub(crate) fn filter_records(
         &self,
         header: &BatchHeader,

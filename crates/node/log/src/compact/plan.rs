@@ -1,4 +1,5 @@
-//! The snapshot of a log that a compaction works from.
+//! The plan of a compaction: a copy of the log's segment list, offsets and producer state, taken
+//! when the compaction starts.
 
 use super::error::CompactError;
 use super::filter::LastOfProducer;

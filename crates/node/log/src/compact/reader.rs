@@ -199,13 +199,14 @@ impl Cursor {
         BatchLocation { base: source.base, position: self.position }
     }
 
-    /// The size of the current batch on disk, before any legacy conversion.
+    /// The size in bytes that the current batch has on disk. For legacy messages (magic 0 or 1),
+    /// this is their size before conversion to a batch.
     fn size(&self, header: &BatchHeader) -> usize {
         self.legacy.as_ref().map_or_else(|| header.size(), |(_, size)| *size)
     }
 
-    /// Converts the legacy messages (magic 0 or 1) at the reader's position to a batch. Both passes
-    /// of a compaction get the same batch.
+    /// Converts the legacy messages (magic 0 or 1) at the reader's position to a record batch. The
+    /// conversion is deterministic, so both passes of a compaction see the same batch.
     fn read_legacy(
         &mut self,
         plan: &CompactionPlan,

@@ -61,7 +61,8 @@ pub(crate) fn suffixed_path(
     dir.join(format!("{}{}", kind.name(base), mark.suffix()))
 }
 
-/// Opens a file for a compaction; `None` when its directory is gone.
+/// Opens a file that compaction reads or writes. Returns `None` if the file or its partition
+/// directory no longer exists.
 pub(crate) fn open(
     shared: &DirectoryState,
     path: &Path,

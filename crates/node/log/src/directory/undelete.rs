@@ -1,6 +1,8 @@
-//! Keeps the logs of a deleted topic intact, and brings them back under a new topic id.
+//! Undeleting topics: retains the logs of a deleted topic intact, and restores them under a new
+//! topic ID.
 //!
-//! A kept log is an ordinary `-delete` directory whose unique suffix is the old topic id.
+//! A retained log is in an ordinary `-delete` directory. The unique suffix of that directory's name
+//! is the old topic ID.
 
 use super::{LogDirectory, PartitionDirectory, VOLUME_SYNC_MIN};
 use crate::error::LogError;
@@ -9,23 +11,24 @@ use crate::log::PartitionLog;
 use crate::metadata_files;
 use keld_types::{Offset, TopicId, TopicPartition};
 
-/// A kept log to bring back with [`LogDirectory::undelete`].
+/// The retained log of a deleted partition, to be restored with [`LogDirectory::undelete`].
 #[derive(Clone, Debug)]
 pub struct UndeleteLog {
-    /// The kept directory.
+    /// The directory that still holds the log of the deleted partition.
     pub kept: PartitionDirectory,
-    /// The partition that the log becomes.
+    /// The topic and partition under which the deleted log is restored.
     pub partition: TopicPartition,
-    /// The log start offset at the time of deletion.
+    /// The log start offset when the topic was deleted.
     pub log_start: Offset,
-    /// The high watermark at the time of deletion.
+    /// The high watermark when the topic was deleted.
     pub high_watermark: Offset,
-    /// The log end offset at the time of deletion, up to which the log is durable.
+    /// The log end offset when the topic was deleted. All records below it are synced to disk.
     pub log_end: Offset,
 }
 
 impl LogDirectory {
-    /// Closes `logs` and makes all of their records durable.
+    /// Closes the `logs` of a deleted topic and syncs all their records to disk, so that the topic
+    /// can be restored later.
     pub fn sync_for_undelete(
         &self,
         logs: &mut [PartitionLog],
@@ -40,8 +43,9 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Makes kept logs the current replicas of the topic `topic_id`, ready to be opened. The
-    /// rename comes last, so after a crash the call can be repeated for the logs that are left.
+    /// Restores the retained logs of a deleted topic as current replicas of the topic `topic_id`,
+    /// ready to be opened. The directories are renamed last, so after a crash the call can be
+    /// repeated for the logs that are not restored yet.
     pub fn undelete(&self, topic_id: TopicId, logs: &[UndeleteLog]) -> Result<(), LogError> {
         self.shared.check()?;
         let metadata = metadata_files::encode_partition_metadata(topic_id);

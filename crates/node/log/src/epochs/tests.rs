@@ -1,4 +1,4 @@
-//! The cache against a naive model: the epoch of every single offset.
+//! Tests the leader epoch cache against a naive model that stores the epoch of every offset.
 
 use super::*;
 use proptest::prelude::*;

@@ -94,7 +94,8 @@ impl Drop for CompactionState {
 }
 
 impl PartitionLog {
-    /// Returns the currently compactable range, or `None` if the log cannot be compacted.
+    /// Returns the offset range and size of the data that compaction could process now, or `None`
+    /// if the log cannot be compacted.
     pub fn compactable(&mut self, now_ms: i64) -> Result<Option<Compactable>, LogError> {
         self.check_usable()?;
         if !self.config.compact || !self.damaged.is_empty() || self.segments.len() < 2 {
@@ -192,7 +193,8 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// Milliseconds by which the oldest dirty segment exceeds `max.compaction.lag.ms`.
+    /// Returns how overdue compaction is: the milliseconds by which the age of the oldest
+    /// uncompacted segment exceeds `max.compaction.lag.ms`.
     fn compaction_delay(&mut self, first_dirty: Offset, now_ms: i64) -> Result<i64, LogError> {
         let lag_ms = self.config.max_compaction_lag_ms.max(0);
         if lag_ms == i64::MAX {

@@ -24,12 +24,14 @@ use std::sync::Arc;
 /// downloads at least the range between two entries.
 const INDEX_INTERVAL_MAX: u64 = 1 << 20;
 
-/// A sealed segment and everything that remote storage keeps with it.
+/// A sealed segment that is ready for upload to remote storage, with its indexes, producer snapshot
+/// and leader epochs.
 #[derive(Clone, Debug)]
 pub struct ExportedSegment {
     /// The segment's base offset.
     pub base_offset: Offset,
-    /// The offset after the segment's range. Kafka's end offset is one less.
+    /// The exclusive end offset of the segment. Kafka's end offset for the same segment is
+    /// inclusive, and so is one less.
     pub next_offset: Offset,
     /// The segment's size in bytes.
     pub size: u64,
@@ -37,21 +39,23 @@ pub struct ExportedSegment {
     pub max_timestamp: i64,
     /// The `.log` file. It stays readable after the segment is deleted.
     pub file: Arc<dyn File>,
-    /// The content of `.index`.
+    /// The segment's offset index, encoded as an `.index` file.
     pub offset_index: Bytes,
-    /// The content of `.timeindex`.
+    /// The segment's time index, encoded as a `.timeindex` file.
     pub time_index: Bytes,
-    /// The content of the `.snapshot` at `next_offset`.
+    /// The producer state at the end of the segment (`next_offset`), encoded as a `.snapshot` file.
     pub producer_snapshot: Bytes,
     /// The content of `.txnindex`, or `None` if the segment has no abort marker.
     pub transaction_index: Option<Bytes>,
-    /// The leader epoch checkpoint of the log below `next_offset`.
+    /// The log's leader epochs that start below the segment's end (`next_offset`), encoded as a
+    /// `leader-epoch-checkpoint` file.
     pub leader_epochs: Bytes,
     /// The leader epochs in the segment and their start offsets, none below `base_offset`.
     pub segment_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
-/// The part of an export that runs without the partition lock.
+/// A job that verifies a sealed segment and builds its indexes for upload to remote storage. It
+/// runs without the partition lock.
 #[derive(Debug)]
 pub struct SegmentExport {
     base_offset: Offset,
@@ -61,13 +65,15 @@ pub struct SegmentExport {
     config: LogConfig,
     epochs: LeaderEpochCache,
     snapshot: SnapshotSource,
-    /// The log's identity when the export began.
+    /// The log's ID and truncation count when the export began, used to detect that the log was
+    /// replaced or truncated since.
     identity: (u64, u64),
 }
 
 impl PartitionLog {
-    /// Begins to export the segment at `base`. Returns `None` unless it is a sealed segment that
-    /// ends at or below the last stable offset. Compaction can have left it without records.
+    /// Starts preparing the segment at `base` for upload to remote storage. Returns `None` unless
+    /// the segment is sealed and ends at or below the last stable offset. The segment may be empty
+    /// if compaction removed all its records.
     pub fn begin_export(&mut self, base: Offset) -> Result<Option<SegmentExport>, LogError> {
         self.check_usable()?;
         self.skipping_missing_segments(|log| log.collect_export(base))
@@ -98,15 +104,16 @@ impl PartitionLog {
         }))
     }
 
-    /// Whether the log was neither truncated nor replaced since `export` began. Otherwise its result
-    /// must be discarded.
+    /// Whether the log has been neither truncated nor replaced since the segment export `export`
+    /// began. If it has been, the exported segment must be discarded.
     pub fn is_export_valid(&self, export: &SegmentExport) -> bool {
         export.identity == self.identity()
     }
 }
 
 impl SegmentExport {
-    /// Verifies the segment and builds its indexes. Blocks on I/O.
+    /// Prepares the segment for upload to remote storage: verifies its batches and builds its
+    /// indexes. Blocks on I/O.
     pub fn run(&self) -> Result<ExportedSegment, LogError> {
         let segment = self.verify()?;
         let base_offset = self.base_offset;
@@ -132,7 +139,8 @@ impl SegmentExport {
         })
     }
 
-    /// Checks every batch, and returns the segment with its indexes in memory.
+    /// Verifies every batch of the segment that is being exported. Returns the segment's in-memory
+    /// state, with indexes built from those batches.
     fn verify(&self) -> Result<Segment, LogError> {
         let base = self.base_offset;
         let mut built = Segment::empty(base, 0, 0);

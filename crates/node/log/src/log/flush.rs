@@ -51,16 +51,18 @@ pub struct JournaledFlush {
     scope: FlushScope,
 }
 
-/// The state of a log when a flush was prepared, which is durable once the flush has succeeded.
+/// The part of a log's state that one flush covers. It is captured when the flush is prepared, and
+/// is durable once the flush has succeeded.
 #[derive(Debug)]
 struct FlushScope {
     /// Base offsets of the sealed (no longer active) segments that this flush syncs.
     sealed: SmallVec<[Offset; 4]>,
-    /// The counts of changes to directory entries and to metadata files.
+    /// The number of file creations, renames and removals in the partition directory when the flush
+    /// was prepared. `metadata_writes` is the same count for writes to metadata files.
     names: u64,
     metadata_writes: u64,
     end: Offset,
-    /// The active segment's base offset and size.
+    /// The active segment's base offset and size in bytes when the flush was prepared.
     end_position: (Offset, u64),
     truncations: u64,
 }

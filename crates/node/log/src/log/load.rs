@@ -446,8 +446,9 @@ impl PartitionLog {
         }
     }
 
-    /// Sets the log start offset and replays producer state from a snapshot at or below
-    /// `snapshot_max`. The log end offset must already be known.
+    /// Finishes loading the log: sets the log start offset and rebuilds the producer state,
+    /// starting from a producer snapshot at or below the offset `snapshot_max`. The log end offset
+    /// must already be known.
     pub(super) fn finish_load(
         &mut self,
         snapshot_max: Offset,

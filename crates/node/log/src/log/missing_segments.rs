@@ -40,15 +40,16 @@ impl UnusableFile {
 #[derive(Debug)]
 pub(super) struct LostRange {
     pub(super) range: DamagedRange,
-    /// The file and what happened to it.
+    /// A message that names the segment file whose records were lost and says what happened to it.
     cause: String,
-    /// The loss is reported until the log start offset reaches this offset.
+    /// These lost records are reported as a problem of the log until the log start offset reaches
+    /// this offset.
     reported_below: Offset,
 }
 
 impl PartitionLog {
-    /// The first lost offset, if the log's only damage is that its newest records are lost.
-    /// Truncating there discards no readable record.
+    /// Returns the offset at which the log's lost records begin, if they extend to the log end and
+    /// the log has no other damage. Truncating at that offset discards no readable record.
     pub fn lost_tail(&self) -> Option<Offset> {
         match self.damaged[..] {
             [range] if range.to >= self.log_end => Some(range.from),
@@ -57,15 +58,17 @@ impl PartitionLog {
     }
 
     /// Logs and remembers that the offsets from `from` to the end of the segment at `base` are
-    /// lost. `what` says what happened to the file. Does nothing for the active segment, whose loss
-    /// is damage.
+    /// lost. `what` says what happened to the file. Does nothing for the active segment, because a
+    /// loss there marks the log as damaged instead.
     pub(super) fn note_loss(&mut self, base: Offset, from: Offset, what: &str) {
         if let Some((&to, _)) = self.segments.range(base.next()..).next() {
             self.note_lost_range(base, DamagedRange { from, to }, what);
         }
     }
 
-    /// Like [`note_loss`](Self::note_loss), for any range within the segment.
+    /// Logs and remembers that the offsets in `range`, within the segment at `base`, are lost.
+    /// `what` says what happened to the file. Unlike with [`note_loss`](Self::note_loss), the range
+    /// need not reach the end of the segment.
     pub(super) fn note_lost_range(&mut self, base: Offset, range: DamagedRange, what: &str) {
         let DamagedRange { from, to } = range;
         let cause = format!("{} {what}", SegmentFile::Log.path(&self.dir, base).display());
@@ -77,7 +80,8 @@ impl PartitionLog {
         }
     }
 
-    /// Stops reporting the losses below `offset`, because deleting those records accepts them.
+    /// Stops reporting lost records below `offset`. Those offsets are being deleted from the local
+    /// log anyway.
     pub(super) fn accept_losses_below(&mut self, offset: Offset) {
         self.lost.retain(|lost| lost.range.to > offset);
     }

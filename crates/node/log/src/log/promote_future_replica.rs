@@ -29,7 +29,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Makes the name of the log's directory durable.
+    /// Syncs the partition directory and its parent as needed, so that a rename of the partition
+    /// directory survives a crash.
     pub fn sync_name(&mut self) -> Result<(), LogError> {
         self.check_usable()?;
         let result = self.sync_names();

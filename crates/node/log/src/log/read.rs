@@ -69,7 +69,7 @@ pub struct FetchData {
 }
 
 impl FetchData {
-    /// An empty result for `fetch_offset`.
+    /// Creates the result of a read at `fetch_offset` that returned no records.
     pub fn empty(fetch_offset: Offset, bounds: &ReadBounds) -> Self {
         Self {
             fetch_offset,
@@ -109,7 +109,8 @@ impl FetchData {
 /// identical bytes up to that position at both moments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMark {
-    /// The log's ID and the number of times it has been truncated.
+    /// The log's ID and its truncation count. They differ between two readings if the log was
+    /// replaced or truncated in between.
     identity: (u64, u64),
     /// Base offset of the active segment.
     pub base_offset: Offset,
@@ -284,7 +285,8 @@ impl PartitionLog {
         if length - whole <= length / TRIM_DIVISOR { whole } else { length }
     }
 
-    /// Caches the position of the next batch, so that sequential reads skip the index.
+    /// Caches the offset and file position of the batch after the one at `position` in the segment
+    /// at `base`. A sequential read can then start there without an index lookup.
     fn expect_read_behind(&mut self, base: Offset, position: u64, header: &BatchHeader) {
         if let Some(segment) = self.segments.get_mut(&base) {
             let position = position + header.size() as u64;
@@ -312,8 +314,9 @@ impl PartitionLog {
         Ok(length.min(there))
     }
 
-    /// Returns the file position of `offset_max` in the segment at `base`, and whether the next
-    /// segment also has records below `offset_max`.
+    /// Returns the file position at which a read of the segment at `base` must stop, so that it
+    /// includes no record at or above `offset_max`. Also returns whether the next segment starts
+    /// below `offset_max`, so that there is more to read.
     fn end_position(&mut self, base: Offset, offset_max: Offset) -> Result<(u64, bool), LogError> {
         let size = self.segment_size(base);
         let next = self.segments.range(base.next()..).next().map(|(next, _)| *next);
@@ -328,9 +331,10 @@ impl PartitionLog {
         Ok((end, false))
     }
 
-    /// Returns the aborted transactions that overlap the batches from `offset` up to the file
-    /// position `end`. As in Kafka, `end` is rounded up to the next offset index entry, so the list
-    /// may include a transaction that starts slightly later.
+    /// Returns the aborted transactions that overlap a read of the segment at `base`. The read
+    /// starts at `offset` and ends at the file position `end`. As in Kafka, `end` is rounded up to
+    /// the next offset index entry, so the list may include a transaction that starts slightly
+    /// later.
     pub fn aborted_in(
         &mut self,
         base: Offset,

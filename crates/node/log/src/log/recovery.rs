@@ -124,8 +124,9 @@ impl PartitionLog {
         self.finish_load(snapshot_max, now_ms)
     }
 
-    /// Verifies one segment. Returns the offset after its last batch and whether it was truncated.
-    /// Sets `has_gaps` if offsets are missing, as after compaction.
+    /// Verifies the batches of the segment at `base` during recovery. Returns the offset after its
+    /// last batch, and whether recovery truncated the segment. Sets `has_gaps` if offsets are
+    /// missing, as after compaction.
     fn recover_segment(
         &mut self,
         base: Offset,
@@ -324,8 +325,8 @@ impl PartitionLog {
         Ok(self.find_resume(&fault, file, size)?.and_then(|it| Some((it.position?, it.offset))))
     }
 
-    /// Finds the next valid batch, searching the same segment byte by byte and then falling back to
-    /// the next non-empty segment.
+    /// Finds the first valid batch after the invalid batch `fault`, where recovery can continue.
+    /// Searches the same segment byte by byte, then falls back to the next non-empty segment.
     fn find_resume(
         &self,
         fault: &InvalidBatch,
@@ -532,8 +533,9 @@ impl PartitionLog {
     }
 }
 
-/// Parses `bytes` as a possible batch header while recovery searches for the next valid batch after
-/// `fault`. Most positions fail on the magic byte or the length.
+/// Returns the batch header in `bytes` if it could start the next valid batch after the invalid
+/// batch `fault`. The batch must fit in `available` bytes. Recovery tries every file position, and
+/// most fail on the magic byte or the length.
 fn plausible(bytes: &[u8], fault: &InvalidBatch, available: u64) -> Option<BatchHeader> {
     if bytes.get(16).is_none_or(|magic| *magic > 2) {
         return None;

@@ -164,8 +164,8 @@ impl PartitionLog {
         Ok(count)
     }
 
-    /// Drops the segments at `bases`, which lie below the local start offset, and schedules the
-    /// deletion of their files.
+    /// Drops from the log the segments whose base offsets are `bases`, and schedules the deletion
+    /// of their files. The segments lie below the first offset that is still read from local disk.
     pub(super) fn remove_segments(&mut self, bases: Vec<Offset>, now_ms: i64) {
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms);
         for base in bases {

@@ -147,7 +147,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Moves an empty active segment to a new base offset instead of rolling.
+    /// Replaces the empty active segment at `old_base` with an empty one at `base`. Used instead of
+    /// a roll, which would leave an empty segment behind.
     fn move_empty_active(
         &mut self,
         old_base: Offset,

@@ -22,9 +22,11 @@ pub(super) struct SnapshotSource {
     pub(super) dir: Arc<Path>,
     partition: TopicPartition,
     pub(super) offset: Offset,
-    /// The offsets of the usable snapshots up to `offset`, newest first.
+    /// The offsets of the usable producer snapshot files at or below the wanted snapshot's offset,
+    /// newest first.
     snapshots: Vec<Offset>,
-    /// The base offset, end offset and size of each segment below `offset`.
+    /// The base offset, end offset and size in bytes of each segment before the producer snapshot's
+    /// offset. The snapshot can be rebuilt from their batches.
     segments: Vec<(Offset, Offset, u64)>,
 }
 
@@ -32,12 +34,14 @@ pub(super) struct SnapshotSource {
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) bytes: Bytes,
-    /// Whether the log has no valid file with this content.
+    /// Whether the producer snapshot had to be rebuilt from batches because no valid `.snapshot`
+    /// file holds it.
     pub(super) is_rebuilt: bool,
 }
 
 impl PartitionLog {
-    /// Collects the files for the snapshot at `offset`, which must be a segment's base offset.
+    /// Collects the files from which the producer snapshot at `offset` can be read or rebuilt.
+    /// `offset` must be a segment's base offset.
     pub(super) fn snapshot_source(&self, offset: Offset) -> SnapshotSource {
         let first = self.segments.first_key_value().map_or(offset, |(base, _)| offset.min(*base));
         let ends = self.segments.keys().skip(1);
@@ -54,7 +58,8 @@ impl PartitionLog {
 }
 
 impl SnapshotSource {
-    /// Reads or rebuilds the snapshot. Blocks on I/O.
+    /// Reads the producer snapshot from its file, or rebuilds it from an earlier snapshot and the
+    /// batches after that. Blocks on I/O.
     pub(super) fn load(&self) -> Result<Snapshot, LogError> {
         for &offset in &self.snapshots {
             let path = SegmentFile::Snapshot.path(&self.dir, offset);
@@ -94,7 +99,8 @@ impl SnapshotSource {
         Ok(Snapshot { bytes: replay.snapshot(), is_rebuilt: true })
     }
 
-    /// Converts the error of a scan of the segment at `base`.
+    /// Converts an error from scanning the segment at `base` to a `LogError`. An invalid batch is
+    /// reported as corruption at the file position `position`.
     pub(super) fn scan_failure(&self, base: Offset, position: u64, error: ScanError) -> LogError {
         let path = SegmentFile::Log.path(&self.dir, base);
         match error {

@@ -1,9 +1,10 @@
-//! The local part of a tiered log: trims uploaded segments, and restarts an empty log where the
-//! remote records end.
+//! Tiered storage in the local log: deletes the local copies of uploaded segments, and restarts an
+//! empty log where the records in remote storage end.
 //!
-//! The records below the local start cannot be scanned, so two things that recovery otherwise
-//! rebuilds from batches are made durable before a segment goes: the producer snapshot at the new
-//! local start, and a copy of the leader epochs below it in `.keld-remote-epochs`.
+//! Recovery normally rebuilds producer state and leader epochs from batches, but it cannot scan
+//! records that are only in remote storage. Two things are therefore made durable before a local
+//! segment is deleted. One is the producer snapshot at the first offset that stays local. The other
+//! is a copy of the earlier leader epochs, in `.keld-remote-epochs`.
 
 use super::PartitionLog;
 use super::retention::{PendingDeletions, locked};
@@ -17,8 +18,9 @@ use bytes::Bytes;
 use keld_types::{LeaderEpoch, Offset};
 use std::sync::{Arc, Mutex};
 
-/// The file with the leader epochs of a log's remote records. `leader-epoch-checkpoint` has them
-/// too, but is rewritten without a sync.
+/// The name of the file that holds a durable copy of the leader epochs of a log's records in remote
+/// storage. `leader-epoch-checkpoint` has those epochs too, but a crash can lose it, because it is
+/// rewritten without a sync.
 const REMOTE_EPOCHS: &str = ".keld-remote-epochs";
 
 /// A segment on local disk.
@@ -38,35 +40,42 @@ pub struct LocalSegment {
     pub created_ms: i64,
 }
 
-/// The state of a log whose records are all in remote storage.
+/// The offsets, leader epochs and producer state of a log's records in remote storage. An empty
+/// local log needs them to continue where those records end.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteState {
     /// The log start offset.
     pub log_start: Offset,
-    /// The offset after the remote records, at which the local log begins.
+    /// The offset after the last record in remote storage. The local log begins at this offset.
     pub end: Offset,
     /// The leader epochs of the remote records and their start offsets, oldest first.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
-    /// The content of the `.snapshot` file at `end`. Empty if there are no producers.
+    /// The producer state as of the offset `end`, encoded as a `.snapshot` file. Empty if there are
+    /// no producers.
     pub producer_snapshot: Bytes,
 }
 
-/// A planned removal of the oldest local segments.
+/// A plan to delete the oldest local segments of a tiered log, whose records are already in remote
+/// storage.
 #[derive(Debug)]
 pub struct LocalTrim {
-    /// The source of the snapshot at the new local start.
+    /// The files from which to read or rebuild the producer snapshot at the first offset that stays
+    /// on local disk.
     source: SnapshotSource,
-    /// The snapshot, once [`LocalTrim::prepare`] has run.
+    /// The producer snapshot at the first offset that stays on local disk. `None` until
+    /// [`LocalTrim::prepare`] has run.
     snapshot: Option<Snapshot>,
     epochs: String,
     removed: Arc<Mutex<PendingDeletions>>,
-    /// The log's identity when the trim was planned.
+    /// The log's ID and truncation count when the deletion of local segments was planned. The plan
+    /// is void if either has changed.
     identity: (u64, u64),
 }
 
 impl LocalTrim {
-    /// Makes the state that depends on the trimmed segments durable. Blocks on I/O, and does not need
-    /// the partition lock.
+    /// Saves the state that could no longer be rebuilt once the planned segments are deleted: syncs
+    /// the producer snapshot at their end and writes a copy of their leader epochs. Blocks on I/O,
+    /// and does not need the partition lock.
     pub fn prepare(&mut self) -> Result<(), LogError> {
         let SnapshotSource { shared, dir, offset, .. } = &self.source;
         let snapshot = self.source.load()?;
@@ -121,21 +130,25 @@ impl PartitionLog {
         Ok(listed)
     }
 
-    /// The base offset of the first segment after `base` that is active or has records.
+    /// Returns the base offset of the next segment after the one at `base`, skipping empty sealed
+    /// segments.
     pub(super) fn next_listed_base(&self, base: Offset) -> Option<Offset> {
         let active = self.active_base();
         let mut later = self.segments.range(base.next()..);
         later.find(|(next, segment)| segment.size > 0 || **next == active).map(|(next, _)| *next)
     }
 
-    /// The log's ID and the number of times it has been truncated.
+    /// Returns the log's ID and its truncation count. The pair changes when the log is replaced or
+    /// truncated, which invalidates work that started earlier.
     pub(super) fn identity(&self) -> (u64, u64) {
         (self.number, self.truncations)
     }
 
-    /// Plans to remove the sealed segments that end at or below both `below` and the high watermark.
-    /// Returns `None` if there are none, or if the log is damaged or not tiered. The caller
-    /// guarantees that remote storage has those records.
+    /// Plans the deletion of local segments that were uploaded to remote storage. The plan covers
+    /// the sealed segments that end at or below both the offset `below` and the high watermark. The
+    /// caller guarantees that remote storage has their records.
+    ///
+    /// Returns `None` if there are no such segments, or if the log is damaged or not tiered.
     pub fn plan_trim(&self, below: Offset) -> Option<LocalTrim> {
         let (&start, _) = self.segments.range(..=below.min(self.high_watermark)).next_back()?;
         if !self.may_trim_to(start) {
@@ -162,8 +175,9 @@ impl PartitionLog {
         self.epochs.entries().iter().copied().filter(|(_, start)| *start < end).collect()
     }
 
-    /// Removes the segments of a prepared trim and returns their number, which is 0 if the log has
-    /// changed too much since the plan. Their files stay until [`removal`](Self::removal) runs.
+    /// Removes the local segments that `trim` planned to delete, and returns their number. Removes
+    /// nothing if `trim` was not prepared or is no longer valid, for example after a truncation.
+    /// The segments' files stay until [`removal`](Self::removal) runs.
     pub fn complete_trim(&mut self, trim: &LocalTrim, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
         let start = trim.source.offset;
@@ -183,15 +197,16 @@ impl PartitionLog {
         Ok(count)
     }
 
-    /// Writes the producer snapshot at `offset` durably.
+    /// Writes `bytes` as the producer snapshot file for `offset`. The file is durable on return.
     fn store_snapshot(&mut self, offset: Offset, bytes: &[u8]) -> Result<(), LogError> {
         self.shared.replace_file(&SegmentFile::Snapshot.path(&self.dir, offset), bytes)?;
         self.snapshots.insert(offset);
         Ok(())
     }
 
-    /// The state with which another log can continue after this log's remote records. Returns `None`
-    /// if all records are local. Blocks on I/O.
+    /// Returns the offsets, leader epochs and producer state of this log's records in remote
+    /// storage. With them, an empty log can continue where those records end. Returns `None` if all
+    /// records are local. Blocks on I/O.
     pub fn remote_state(&self) -> Result<Option<RemoteState>, LogError> {
         if self.log_start == self.local_start {
             return Ok(None);
@@ -205,8 +220,9 @@ impl PartitionLog {
         }))
     }
 
-    /// Deletes all local records and continues the log after the remote records of `state`. The
-    /// change is durable on return. A crash in between leaves an empty log without remote records.
+    /// Deletes all local records and restarts the log at `state.end`, the offset after the records
+    /// in remote storage. The change is durable on return. A crash during the call leaves an empty
+    /// log that knows of no remote records.
     pub fn reset_to_remote(&mut self, state: &RemoteState, now_ms: i64) -> Result<(), LogError> {
         self.check_usable()?;
         let invalid = |reason: String| LogError::InvalidFile {
@@ -238,7 +254,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes the files of a cleared log. Startup ignores them until the log has a segment.
+    /// Writes the leader epochs, the topic ID and the producer `snapshot` of a log that was just
+    /// emptied, so that it can continue after the records in remote storage. Startup ignores these
+    /// files until the log has a segment.
     fn store_remote_state(&mut self, state: &RemoteState, snapshot: &[u8]) -> Result<(), LogError> {
         self.log_start = state.log_start;
         self.epochs = LeaderEpochCache::from_entries(&state.epochs);
@@ -253,7 +271,8 @@ impl PartitionLog {
         self.sync_names()
     }
 
-    /// Adds the leader epochs of the remote records at startup, if `leader-epoch-checkpoint` was lost.
+    /// Restores the leader epochs of the records in remote storage from `.keld-remote-epochs` at
+    /// startup, if `leader-epoch-checkpoint` has lost them.
     pub(super) fn restore_remote_epochs(&mut self) -> Result<(), LogError> {
         let is_known = self.epochs.earliest().is_some_and(|(_, start)| start <= self.log_start);
         if is_known || self.log_start == self.local_start {
@@ -273,7 +292,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Applies a change of `remote.storage.enable`.
+    /// Updates the log start offset and the leader epoch cache after `remote.storage.enable`
+    /// changed. With tiering off, the log starts at its first local offset.
     pub(super) fn switch_tiering(&mut self) {
         // Only a tiered log always has an entry in the log start offset checkpoint.
         self.noted.set((Offset::NONE, Offset::NONE, Offset::NONE));

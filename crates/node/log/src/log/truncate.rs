@@ -64,9 +64,12 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Returns the log end offset that results from truncating the log at `end`. If compaction
-    /// removed the offsets just before `end`, this is the end of the last remaining batch instead.
-    /// A log that ended in a gap would look damaged to recovery.
+    /// Returns the log end offset that results from truncating the log at the offset `end`. This is
+    /// normally `end`. If compaction removed the offsets just before `end`, it is the end of the
+    /// last remaining batch, because a log that ended in a gap would look damaged to recovery.
+    ///
+    /// `cut` is the file position and base offset of the first batch to remove from the segment at
+    /// `base`, if any.
     fn end_before_gap(
         &mut self,
         base: Offset,
@@ -186,8 +189,8 @@ impl PartitionLog {
         self.start_first_segment(now_ms)
     }
 
-    /// Removes all segments, snapshots and leader epochs, and sets every offset to `offset`. The
-    /// caller must then call `start_first_segment`.
+    /// Removes all segments, producer snapshots and leader epochs, leaving an empty log that starts
+    /// and ends at `offset`. The caller must then call `start_first_segment`.
     pub(super) fn clear(&mut self, offset: Offset) -> Result<(), LogError> {
         self.origin.is_unchanged = false;
         self.revoke_leases()?;
@@ -212,7 +215,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Creates the only segment of a cleared log, and syncs the directory.
+    /// Creates an empty segment at the log end offset after all of the log's segments were removed,
+    /// and syncs the partition directory.
     pub(super) fn start_first_segment(&mut self, now_ms: i64) -> Result<(), LogError> {
         let offset = self.log_end;
         self.segments.insert(offset, Segment::empty(offset, now_ms, self.jitter(offset)));

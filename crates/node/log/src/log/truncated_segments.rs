@@ -31,8 +31,9 @@ pub struct ExpectedFiles {
 }
 
 impl ExpectedFiles {
-    /// The base offsets of the segments whose file is missing or too short. Blocks. Retention and
-    /// compaction cause false matches, which [`PartitionLog::check_segment`] ignores.
+    /// Returns the base offsets of the segments whose file is missing or shorter than expected.
+    /// Blocks on I/O. The list can include segments that retention or compaction has changed
+    /// meanwhile, which [`PartitionLog::check_segment`] ignores.
     pub fn suspects(&self) -> Vec<Offset> {
         let is_suspect = |&&(base, size): &&(Offset, u64)| {
             let found = self.shared.disk.stat(&SegmentFile::Log.path(&self.dir, base));
@@ -43,7 +44,8 @@ impl ExpectedFiles {
 }
 
 impl PartitionLog {
-    /// Returns the lengths that the segment files should have now.
+    /// Returns the lengths that the segment files should have now, so that the caller can detect
+    /// missing or truncated files.
     pub fn expected_files(&self) -> ExpectedFiles {
         let segments = self.segments.values().filter(|segment| segment.size > 0);
         ExpectedFiles {
@@ -53,8 +55,8 @@ impl PartitionLog {
         }
     }
 
-    /// Checks whether the file of the segment at `base` was removed or truncated, and if so handles
-    /// the loss as a read of it would. Blocks.
+    /// Checks whether the file of the segment at `base` was removed or truncated externally. If so,
+    /// the log records the lost offsets, just as when a read finds the loss. Blocks on I/O.
     pub fn check_segment(&mut self, base: Offset) -> Result<(), LogError> {
         self.check_usable()?;
         if !self.forget_missing()? {
@@ -67,8 +69,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Drops the synced segments that were emptied while the node was stopped. Compaction also
-    /// leaves empty segments, but not with a time index that has entries.
+    /// Drops the segments that had been synced but whose `.log` file was emptied externally while
+    /// the node was stopped. They are recognized by a time index that still has entries. Compaction
+    /// also leaves empty segments, but their time index has none.
     pub(super) fn drop_emptied_segments(&mut self) -> Result<(), LogError> {
         let pairs = self.segments.values().zip(self.segments.keys().skip(1));
         let empty = pairs.filter(|(segment, next)| segment.size == 0 && **next <= self.durable);
@@ -83,8 +86,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Drops the records that the segment file `path` has lost, if it was truncated. `position` is
-    /// where a read found no valid batch. Returns whether the log changed.
+    /// Checks whether the segment file `path` was truncated externally. If so, removes the missing
+    /// records from the log's in-memory state. `position` is the file position at which a read
+    /// found no valid batch. Returns whether the log changed.
     pub(super) fn forget_truncated(
         &mut self,
         path: &Path,
@@ -121,8 +125,9 @@ impl PartitionLog {
         }
     }
 
-    /// Whether the batch at `position` is the truncated last batch of a sealed segment. A log that
-    /// was loaded from its files knows no other sign that the file used to be longer.
+    /// Whether the segment at `base` is sealed and its file ends in the middle of the batch at
+    /// `position`. This reveals that the file was truncated. It is the only evidence if the log was
+    /// loaded from its files, because the file's earlier length is then unknown.
     fn ends_inside_batch(
         &self,
         base: Offset,
@@ -138,8 +143,9 @@ impl PartitionLog {
         Ok(is_cut && is_sealed && self.find_batch_after(base, position, file, size)?.is_none())
     }
 
-    /// Makes reads skip the zeros at the start of the segment at `base`, if it has any and they are
-    /// not skipped yet. Returns whether the log changed.
+    /// Makes reads skip any zero bytes at the start of the segment at `base`. Such zeros appear
+    /// when an append follows an external truncation of the file. Returns whether the log changed,
+    /// which it does not if they are already skipped.
     fn skip_leading_hole(&mut self, base: Offset, file: &dyn File) -> Result<bool, LogError> {
         let size = self.segment_size(base);
         let (mut window, mut zeros) = (scan_window(size), self.hole_end(base));
@@ -170,13 +176,15 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// The position after the leading hole of the segment at `base`, or 0 if none is known.
+    /// Returns the file position at which the zeros at the start of the segment at `base` end, or 0
+    /// if none are known. Such zeros appear when an append follows an external truncation of the
+    /// file.
     fn hole_end(&self, base: Offset) -> u64 {
         self.position_behind_damage(base, base)
     }
 
-    /// Builds the state of the segment at `base` from the complete batches in `bytes` of `file`.
-    /// Also returns the offset after those batches.
+    /// Scans the byte range `bytes` of `file`, and rebuilds the in-memory state of the segment at
+    /// `base` from the complete batches found there. Also returns the offset after those batches.
     fn scan_complete_batches(
         &self,
         base: Offset,
@@ -214,7 +222,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Reduces the segment at `base` to the complete batches in the first `length` bytes of `file`.
+    /// Updates the segment at `base` after its `file` was truncated externally to `length` bytes.
+    /// The segment keeps only the batches that are still complete.
     fn keep_complete_batches(
         &mut self,
         base: Offset,

@@ -35,7 +35,8 @@ pub(super) struct SealedFiles {
     /// The open `.log` file of a segment that awaits a sync. `None` if the file was closed, in
     /// which case only a clean shutdown reopens and syncs it.
     pub(super) log: Option<Arc<dyn File>>,
-    /// The segment's indexes and producer snapshot.
+    /// The open index files and producer snapshot file of a sealed segment, which still need a
+    /// sync.
     pub(super) others: SmallVec<[Arc<dyn File>; 4]>,
 }
 

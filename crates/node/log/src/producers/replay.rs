@@ -1,4 +1,4 @@
-//! Applies stored batches to the producer state.
+//! Rebuilds producer state by replaying stored record batches on top of a producer snapshot.
 
 use super::{CompletedTxn, Marker, ProducerAppend, ProducerChecks, Producers};
 use crate::error::InvalidIndex;
@@ -17,17 +17,19 @@ pub struct ProducerReplay {
 }
 
 impl ProducerReplay {
-    /// Starts without producers.
+    /// Creates a replay of producer state that starts with no known producers.
     pub fn empty(partition: TopicPartition) -> Self {
         Self { partition, producers: Producers::default() }
     }
 
-    /// Starts from the content of a `.snapshot` file. Empty content means no producers.
+    /// Creates a replay of producer state that starts from `snapshot`, the content of a `.snapshot`
+    /// file. Empty content means no producers.
     pub fn new(partition: TopicPartition, snapshot: &[u8]) -> Result<Self, InvalidIndex> {
         Ok(Self { partition, producers: decode_producers(snapshot)? })
     }
 
-    /// Applies the next batch. `bytes` is the whole batch, and is read only for a control batch.
+    /// Applies the next record batch to the producer state. `bytes` is the whole batch, and is read
+    /// only for a control batch.
     pub fn apply(&mut self, header: &BatchHeader, bytes: &Bytes) {
         if !header.has_producer_id() {
             return;
@@ -39,7 +41,8 @@ impl ProducerReplay {
         }
     }
 
-    /// Encodes the state after the last applied batch as a `.snapshot` file.
+    /// Encodes the producer state after the last applied batch as the content of a `.snapshot`
+    /// file.
     pub fn snapshot(&self) -> Bytes {
         super::encode(self.producers.entries().iter()).into()
     }

@@ -1,4 +1,4 @@
-//! Appending, reading, rolling, reopening.
+//! Tests of appending to, reading, rolling and reopening a log.
 
 use crate::support::*;
 use keld_env::sim::{DiskFault, DiskOperation, FaultEffect};

@@ -30,7 +30,7 @@ struct Expected {
     durable: i64,
     /// The offset below which the log is fully compacted, so that each key has at most one record.
     cleaned: i64,
-    /// The offset from which on no compaction has changed the log.
+    /// Compaction has not changed any record at or above this offset.
     touched: i64,
     sequences: BTreeMap<i64, i32>,
 }

@@ -216,7 +216,7 @@ pub(crate) struct World {
     pub(crate) sequences: BTreeMap<i64, i32>,
     /// The offset below which the log is fully compacted, so that each key has at most one record.
     pub(crate) cleaned: i64,
-    /// The offset from which on no compaction has changed the log.
+    /// Compaction has not changed any record at or above this offset.
     pub(crate) touched: i64,
     pub(crate) counter: u32,
     /// Whether the log was reopened after a simulated crash. The crash may have shortened it, so
@@ -367,7 +367,8 @@ impl World {
         visible
     }
 
-    /// Checks the log against the expected `visible` records.
+    /// Checks the records that a consumer reads from the log against `visible`, the records that it
+    /// would read without compaction.
     fn check(&mut self, visible: &[Seen]) {
         let cleaned = self.cleaned;
         let start = self.log.log_start_offset();

@@ -23,7 +23,7 @@ impl Rng {
     }
 }
 
-/// One record as it was appended.
+/// The value and leader epoch of a record that the test appended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Written {
     value: Vec<u8>,
@@ -40,7 +40,7 @@ struct Expected {
     /// The version of the log's content that is current, as an index into the workload's
     /// `lineages`. Each truncation starts a new version.
     lineage: usize,
-    /// The highest requested log start offset.
+    /// The highest offset to which the test has asked to advance the log start offset.
     log_start: i64,
 }
 
@@ -387,7 +387,8 @@ fn go_on(
     assert_eq!(records.last().unwrap().value.as_deref(), Some(&b"after"[..]), "{context}");
 }
 
-/// Checks every crash state of a workload, and returns their number.
+/// Simulates kills and power losses after each disk operation of the workload, and checks that the
+/// log recovers. Returns the number of simulated crashes.
 fn check_every_state(work: &Workload, seed: u64) -> u32 {
     let mut states = 0;
     let recorded = work.disk.recorded();

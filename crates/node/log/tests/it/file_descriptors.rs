@@ -1,5 +1,5 @@
-//! Many partitions with few file descriptors: active segments are closed and reopened, and running
-//! out of descriptors takes nothing offline.
+//! Tests of many partitions with few file descriptors. Active segments are closed and reopened, and
+//! running out of descriptors takes nothing offline.
 
 use crate::support::*;
 use keld_env::sim::SimDisk;

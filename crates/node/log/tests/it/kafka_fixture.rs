@@ -1,5 +1,7 @@
-//! A directory that Apache Kafka 4.3.1 left after a clean stop: five codecs, an idempotent producer
-//! each, four transactions of which two were aborted, DeleteRecords up to offset 2.
+//! Tests against a log directory that Apache Kafka 4.3.1 wrote and shut down cleanly.
+//!
+//! It has batches in all five compression codecs, each from its own idempotent producer, and four
+//! transactions, two of them aborted. DeleteRecords has removed the records below offset 2.
 
 use crate::support::*;
 use keld_env::sim::SimDisk;

@@ -1,4 +1,4 @@
-//! The log through its public interface, on the simulated disk.
+//! Tests of the log through its public interface, on a simulated disk.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

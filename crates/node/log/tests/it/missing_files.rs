@@ -37,8 +37,8 @@ enum Start {
 
 const STARTS: [Start; 3] = [Start::Manifest, Start::Clean, Start::Unclean];
 
-/// Returns the disk of a log that was stopped as `start` requires, and the base offsets of its
-/// segments.
+/// Writes a test log and stops it, either cleanly or by a simulated crash as `start` selects.
+/// Returns the disk and the base offsets of the log's segments.
 fn stopped(start: Start) -> (SimDisk, Vec<i64>) {
     let (disk, directory, mut log) = fresh(&config());
     for at in 0..RECORDS {
@@ -161,7 +161,8 @@ fn truncate(disk: &SimDisk, base: i64, length: u64) {
     disk.open(&segment(base), OpenMode::Write).unwrap().truncate(length).unwrap();
 }
 
-/// Compares the files with the log's state without reading them, as a health check does.
+/// Runs the health check that finds missing or truncated segment files. It compares each file's
+/// length with the length that the log expects.
 fn check_files(log: &mut PartitionLog) {
     for base in log.expected_files().suspects() {
         log.check_segment(base).unwrap();
@@ -370,7 +371,8 @@ fn a_log_whose_newest_segment_is_of_another_user_is_offline_alone() {
     }
 }
 
-/// Indexes, snapshots and the epoch checkpoint can all be rebuilt from the segments.
+/// Checks that a log opens and serves reads although its indexes, producer snapshots or leader
+/// epoch checkpoint cannot be opened. All of them can be rebuilt from the segments.
 #[test]
 fn files_beside_the_log_need_not_be_readable() {
     for start in STARTS {

@@ -1,5 +1,6 @@
-//! Segments from before Kafka 0.11, with messages of magic 0 and 1: read, looked up by time,
-//! recovered, cut, copied and compacted like any other.
+//! Tests of segments from before Kafka 0.11, with messages of magic 0 and 1. They must support
+//! reads, timestamp lookups, recovery, truncation, replication and compaction like any other
+//! segment.
 
 use crate::compacting::{compact_all, compact_config};
 use crate::support::*;
@@ -230,7 +231,8 @@ fn a_follower_copies_old_messages_byte_by_byte() {
     assert_eq!(read(&mut follower, 0), untimed(all));
 }
 
-/// Compaction output contains no legacy formats.
+/// Checks that compaction keeps the newest record of each key in any message format, and that its
+/// output contains no legacy messages (magic 0 or 1).
 #[test]
 fn compaction_keeps_the_newest_of_each_key_whatever_its_format() {
     let (disk, all) = disk(&compact_config());

@@ -34,7 +34,8 @@ fn producer(sequence: i32) -> Option<Producer> {
     Some(Producer { id: 9, epoch: 0, sequence })
 }
 
-/// Fills log `index` with `index` batches.
+/// Appends `index` batches to the test log with that number, so that each test log has a different
+/// length.
 fn fill(log: &mut PartitionLog, index: i32) {
     for n in 0..index {
         let value = format!("value-{n}-{}", "abcdefgh".repeat(9));

@@ -149,7 +149,7 @@ pub(crate) fn records_of(data: &FetchData) -> Vec<Record> {
         .collect()
 }
 
-/// Offsets and values from the log's start to its end.
+/// Reads the whole log and returns each record's offset and value.
 pub(crate) fn read_values(log: &mut PartitionLog) -> Result<Vec<(i64, Vec<u8>)>, LogError> {
     let mut next = log.log_start_offset();
     let mut found = Vec::new();

@@ -18,7 +18,8 @@ fn epochs(entries: &[(i32, i64)]) -> Vec<(LeaderEpoch, Offset)> {
     entries.iter().map(|(number, start)| (epoch(*number), offset(*start))).collect()
 }
 
-/// Appends the record at `at`. Producer 7 begins a transaction at offset 3 and aborts it at 23.
+/// Appends the test record with offset `at`. At offset 3 producer 7 begins a transaction, and at
+/// offset 23 it aborts that transaction.
 fn append_at(log: &mut PartitionLog, at: i64) {
     let (number, _) = EPOCHS.into_iter().rfind(|(_, start)| *start <= at).unwrap();
     let mut builder =
@@ -38,7 +39,7 @@ fn append_at(log: &mut PartitionLog, at: i64) {
     log.set_high_watermark(log.log_end_offset());
 }
 
-/// A log with the offsets below `end`, in segments of ten.
+/// Creates a flushed log with one record for each offset below `end`, and ten records per segment.
 fn filled(end: i64) -> (SimDisk, LogDirectory, PartitionLog) {
     let (disk, directory, mut log) = fresh(&config());
     for at in 0..end {

@@ -1,4 +1,4 @@
-//! Truncation, epochs, followers.
+//! Tests of log truncation, leader epochs and follower appends.
 
 use crate::support::*;
 use bytes::Bytes;

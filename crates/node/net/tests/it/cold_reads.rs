@@ -1,4 +1,4 @@
-//! Responses that need disk reads, and clients that do not read their responses.
+//! Tests of responses that need disk reads, and of clients that do not read their responses.
 
 use crate::server::{Client, OTHER, request, world, world_in};
 use keld_env::Clock;
@@ -6,7 +6,8 @@ use keld_env::sim::SlowReads;
 use keld_net::Limits;
 use std::time::Duration;
 
-/// The scripted server's response to command `f`.
+/// The response that the test server is expected to send for its command `f`: three ranges of a
+/// file, each preceded by `|`.
 fn expected() -> Vec<u8> {
     let content: Vec<u8> = (0..200_000u32).map(|i| (i % 251) as u8).collect();
     let mut expected = Vec::new();

@@ -111,7 +111,8 @@ impl Stream for Numbered {
     }
 }
 
-/// Starts a server with few file descriptors. Also returns the descriptors in use.
+/// Starts a test server with a low open file limit. Also returns the set of file descriptor numbers
+/// in use.
 fn world() -> (World, Numbers) {
     let numbers = Numbers::default();
     let seen = |env: &Env| {

@@ -1,4 +1,4 @@
-//! Slow producers.
+//! Tests of producers that send their requests very slowly.
 
 use crate::server::{Client, OTHER, PRODUCE, request, world};
 use keld_env::Clock;

@@ -24,7 +24,8 @@ pub struct InitialControllers {
 }
 
 impl InitialControllers {
-    /// This node as the only voter, with a new directory ID (`--standalone`).
+    /// Creates the initial voter list for `--standalone`: this node is the only voter, with a new
+    /// directory ID.
     pub fn standalone(env: &Env, config: &NodeConfig) -> Result<Self, StorageError> {
         if !config.roles.controller {
             return Err(StorageError::refused("You can only use --standalone on a controller."));

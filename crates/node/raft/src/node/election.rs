@@ -2,7 +2,7 @@
 
 use super::RaftNode;
 use crate::effect::Effect;
-use crate::election::ElectionState;
+use crate::election_state::ElectionState;
 use crate::message::{
     BeginQuorumEpoch, EndQuorumEpoch, EpochReply, RaftCode, Request, Vote, VoteReply,
 };

@@ -300,10 +300,12 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Brings the next election forward after a previously responsive leader refuses a connection.
-    /// From now on this node grants pre-votes, and it soon requests them itself unless the leader
+    /// Makes this follower start an election sooner, because its leader, which used to respond, has
+    /// refused a connection. `refusing` is the node that refused.
+    ///
+    /// From now on this node grants pre-votes. It soon requests them too, unless the leader
     /// responds first. Voters that still reach the leader reject the pre-vote, so one bad
-    /// connection cannot depose it.
+    /// connection cannot depose the leader.
     pub(super) fn suspect_leader(&mut self, now: Millis, refusing: BrokerId) {
         let others = self.config.voters.iter().filter(|voter| voter.id != refusing);
         let rank = others.take_while(|voter| voter.id != self.config.local.id).count();

@@ -152,7 +152,8 @@ impl RaftNode {
         self.apply_voters(now, effects);
     }
 
-    /// Switches to the latest voter set.
+    /// Makes the newest voter set in the Raft log the one that this node uses, if it is not
+    /// already.
     pub(super) fn apply_voters(&mut self, now: Millis, effects: &mut Vec<Effect>) {
         let latest = self.voters_in_log.last().map_or(&self.voters_before, |(_, voters)| voters);
         if self.config.voters == *latest {

@@ -99,7 +99,8 @@ impl World {
     }
 
     /// Creates a simulated Raft cluster of `nodes` nodes. The first `voters` of them are voters,
-    /// and the others are observers until they are added.
+    /// and the others are observers until they are added. With `changes`, the simulation also
+    /// changes the voter set and trims logs with snapshots.
     fn with_voters(seed: u64, nodes: usize, voters: usize, changes: bool) -> Self {
         let mut world = Self {
             rng: Rng(seed),

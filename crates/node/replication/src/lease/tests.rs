@@ -98,8 +98,9 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A broker whose session expired during a pause serves nothing until it has newer metadata. A
-/// broker that was never paused for half a session timeout always serves.
+/// Applies `events` to a broker's leadership lease and checks two properties. If the broker's
+/// session expired while its process was paused, it serves nothing until it has newer metadata. If
+/// it was never paused for half a session timeout, it always serves.
 fn check(events: Vec<Event>) {
     let lease = lease();
     let (mut now, mut heard, mut beat) = (0, 0, 0);

@@ -1,4 +1,4 @@
-//! A source partition and its mirror, each in its own cluster.
+//! Tests of mirroring, with a source partition and its mirror in separate clusters.
 
 use super::*;
 use crate::partition::Mirror;

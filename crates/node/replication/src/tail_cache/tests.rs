@@ -11,12 +11,13 @@ const CONSUMER: ReadFrom = ReadFrom::Consumer(IsolationLevel::ReadUncommitted);
 /// One operation that a randomized test of the cache of recent batches performs on a partition.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Append a single-record batch of this size.
+    /// A test step that appends a single-record batch of this size.
     Append(usize),
     Truncate(i64),
     DeleteRecords(i64),
     Roll,
-    /// Append directly to the log as a follower, bypassing the cache.
+    /// A test step that appends directly to the log as a follower would, bypassing the cache of
+    /// recent batches.
     AppendAsFollower(usize),
     ReplaceAll,
     Evict,

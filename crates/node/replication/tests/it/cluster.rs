@@ -25,7 +25,8 @@ use std::time::Duration;
 
 pub(crate) const LAG_MAX_MS: i64 = 30_000;
 
-/// The shared broker metadata, and the ISR changes proposed to the controller.
+/// The state that all brokers of the test cluster share: each broker's status, and the ISR changes
+/// that leaders have proposed to the controller.
 #[derive(Debug, Default)]
 pub(crate) struct World {
     pub(crate) brokers: Mutex<BTreeMap<i32, BrokerStatus>>,

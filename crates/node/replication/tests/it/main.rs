@@ -1,4 +1,5 @@
-//! Replicas of one partition against each other: `scenarios/*.txt`, and random histories.
+//! Tests of replication between the replicas of one partition, using the scenarios in
+//! `scenarios/*.txt` and random sequences of events.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

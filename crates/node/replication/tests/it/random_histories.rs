@@ -1,6 +1,6 @@
-//! Random histories of three replicas with elections, lost metadata, late responses and kills.
-//! Acknowledged records are never lost, and logs are equal up to the high watermark (I2, I3, I4,
-//! I10).
+//! Tests three replicas with random sequences of elections, lost metadata updates, late responses
+//! and kills. Acknowledged records are never lost, and the logs are equal up to the high watermark
+//! (invariants I2, I3, I4 and I10).
 
 use crate::cluster::{Answer, Cluster, registration};
 use keld_replication::{AckPolicy, AlterPartitionResult, Fetched, IsrChangeKind, Role};
@@ -19,10 +19,12 @@ enum Step {
     Alter,
     LoseAlter,
     Shrink,
-    /// A test step that elects an ISR member as the leader. The broker whose ID is the second value
-    /// does not receive the metadata update, unless it is the new leader.
+    /// A test step that elects a new leader. The first value selects it among the ISR members. The
+    /// second is the ID of a broker that misses the metadata update, unless that broker is the new
+    /// leader.
     Elect(u8, i32),
-    /// All brokers receive the controller's current metadata for the partition.
+    /// A test step in which all brokers receive the controller's current metadata for the
+    /// partition.
     Tell,
     Restart(i32),
 }

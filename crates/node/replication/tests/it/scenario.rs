@@ -1,4 +1,4 @@
-//! The scenarios of `scenarios/*.txt`, as [`keld_scenario`] reads them.
+//! Runs the replication scenarios in `scenarios/*.txt`, parsed by [`keld_scenario`].
 
 use crate::cluster::{Answer, Cluster, registration};
 use bytes::{Bytes, BytesMut};

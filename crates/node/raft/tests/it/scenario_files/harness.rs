@@ -69,12 +69,13 @@ pub(super) struct World {
     /// node IDs.
     held_links: BTreeSet<(i32, i32)>,
     held: Vec<(i32, i32, Packet)>,
-    /// The last packet that each node got.
+    /// The last message that each simulated node received, with the sender's node ID.
     last: BTreeMap<i32, (i32, Packet)>,
     /// The nodes whose next fetched snapshot is corrupted or cut short in transit.
     damaged: BTreeSet<i32>,
     cut_short: BTreeSet<i32>,
-    /// The node whose election timeout expires first.
+    /// The node that the scenario has chosen to be the first whose election timeout expires, if
+    /// any.
     first: Option<i32>,
     by_hand: u64,
     is_answered: bool,
