@@ -1,7 +1,9 @@
-//! The catalog that makes the bucket describe itself, and restores from it
-//! (`docs/design/restore.md`).
+//! The restore catalog, and restores from it (`docs/design/restore.md`). The catalog is a
+//! description of the cluster that is kept in the tiered storage bucket, so that topics can be
+//! rebuilt from the bucket alone.
 //!
-//! One broker writes the metadata and the marks. Each leader copies its compacted partitions, and
+//! One broker writes the cluster's metadata and the marks, which are periodic snapshots of
+//! partition and group offsets. Each leader copies its compacted partitions to the bucket, and
 //! fills the partitions of restored and undeleted topics. Any broker plans a restore on request.
 
 mod adoption;
@@ -10,12 +12,12 @@ mod describe;
 mod jobs;
 mod listing;
 mod objects;
+mod offset_reports;
+mod partition_restore;
 mod parts;
 mod planner;
-mod replay;
-mod reports;
+mod restorable_offsets;
 mod sources;
-mod survey;
 mod writer;
 
 pub(crate) use parts::CatalogParts;
@@ -27,7 +29,8 @@ use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use std::sync::Arc;
 use writer::Writer;
 
-/// This broker's share of the catalog. It exists only with tiered storage.
+/// This broker's tasks for writing the restore catalog in the object store and for restoring topics
+/// from it. Exists only if tiered storage is enabled.
 #[derive(Debug)]
 pub(crate) struct Catalog {
     parts: Arc<CatalogParts>,
@@ -65,14 +68,15 @@ impl Catalog {
         }
     }
 
-    /// Answers a query of `keld restore` or of the broker that writes the marks.
+    /// Answers a restore catalog query from `keld restore` or from the broker that writes the
+    /// catalog.
     pub(crate) async fn query(self: Arc<Self>, query: CatalogQuery) -> CatalogResponse {
         match query {
             CatalogQuery::Offsets => {
-                CatalogResponse::Offsets(reports::offsets(&self.parts, &self.copier))
+                CatalogResponse::Offsets(offset_reports::offsets(&self.parts, &self.copier))
             }
             CatalogQuery::Commits(after) => {
-                CatalogResponse::Commits(reports::commits(&self.parts, after).await)
+                CatalogResponse::Commits(offset_reports::commits(&self.parts, after).await)
             }
             CatalogQuery::Adoptions { retry } => {
                 CatalogResponse::Adoptions(self.adoptions.statuses(retry))
@@ -90,7 +94,8 @@ impl Catalog {
         }
     }
 
-    /// Answers the queries that wait for the store.
+    /// Answers the restore catalog queries that need requests to the object store, such as planning
+    /// a restore.
     async fn use_store(
         &self,
         query: CatalogQuery,

@@ -3,7 +3,6 @@
 
 mod deletion;
 mod faults;
-mod holds;
 mod limits;
 pub(crate) mod manager;
 pub(crate) mod metadata;
@@ -12,6 +11,7 @@ mod metadata_follower;
 pub(crate) mod reader;
 mod replica_task;
 mod replica_view;
+mod segment_adoption;
 pub(crate) mod status;
 pub(crate) mod storage;
 pub(crate) mod store;

@@ -1,9 +1,10 @@
-//! Runs one task for each partition that this broker leads of a topic that is being restored, or that
-//! was undeleted. The topic's options say what to do, so a new leader simply starts over.
+//! Runs one task for each locally led partition of a topic that is being restored or was undeleted.
+//! The task fills the partition with the original topic's records. The topic's configs describe all
+//! the work, so a new leader simply starts over.
 
 use super::describe::is_restoring;
+use super::partition_restore::Replay;
 use super::parts::CatalogParts;
-use super::replay::Replay;
 use keld_catalog::{AdoptionState, AdoptionStatus};
 use keld_links::Origins;
 use keld_metadata::ConfigResourceType;
@@ -15,19 +16,22 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::DropGuard;
 
-/// The number of partitions that are filled at once. Each can hold two chunks of a copy in memory.
+/// The number of restored or undeleted partitions that are filled concurrently. Each can hold two
+/// downloaded chunks in memory.
 const CONCURRENCY: usize = 8;
-/// The number of failures in a row after which one is reported. Earlier ones are often transient.
+/// The number of consecutive failures to fill a restored or undeleted partition after which the
+/// failure is reported. Earlier ones are often transient.
 const FAILURES_BEFORE_REPORT: u32 = 4;
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// The adoption tasks of this broker.
+/// This broker's tasks that fill restored and undeleted partitions.
 #[derive(Debug)]
 pub(super) struct Adoptions {
     parts: Arc<CatalogParts>,
     slots: Arc<Semaphore>,
-    /// Dropping a guard cancels its task.
+    /// The task that fills each restored or undeleted partition, with a guard that cancels the task
+    /// when dropped.
     tasks: Mutex<BTreeMap<TopicIdPartition, (Arc<Task>, DropGuard)>>,
 }
 
@@ -115,7 +119,8 @@ impl Adoptions {
         (task, guard)
     }
 
-    /// The state of each task. With `retry`, failed ones start again at once.
+    /// The status of each task that fills a restored or undeleted partition. If `retry` is set,
+    /// failed tasks restart immediately.
     pub(super) fn statuses(&self, retry: bool) -> Vec<AdoptionStatus> {
         let tasks: Vec<Arc<Task>> =
             self.tasks().values().map(|(task, _)| Arc::clone(task)).collect();
@@ -170,8 +175,9 @@ impl Task {
         *self.state() = AdoptionState::Done;
     }
 
-    /// Whether every in-sync follower has the leader's log. The high watermark cannot tell, because
-    /// it jumps when the leader adopts segments.
+    /// Whether every in-sync follower has reached the leader's log end offset. The high watermark
+    /// does not show this, because it jumps forward when the leader takes over a restored topic's
+    /// remote segments.
     fn is_replicated(&self) -> bool {
         let (Role::Leader(leadership), Some(offsets)) =
             (self.partition.role(), self.partition.offsets())

@@ -1,7 +1,9 @@
-//! Copies the compacted partitions that this broker leads to the store.
+//! Copies the compacted partitions that this broker leads to the object store, so that they can be
+//! restored.
 //!
-//! A pass follows each mark, and uploads what was appended since the last one. A new generation
-//! begins when the copy has grown well beyond the compacted log, or can no longer be continued.
+//! Each time the restore catalog takes an offset snapshot (a mark), the records appended since the
+//! last upload are added to the copy. A new full copy, called a generation, begins when the copy
+//! has grown well beyond the compacted log, or can no longer be continued.
 
 use super::describe::storage_of;
 use super::objects::store_problem;
@@ -19,32 +21,37 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// The size at which a chunk is closed.
+/// The size in bytes at which one object of a compacted partition's copy in the store ends and the
+/// next begins.
 const CHUNK_BYTES: usize = 16 << 20;
-/// The number of small chunks after which a generation ends, which bounds the requests of a restore.
+/// The number of small objects after which a compacted partition's copy in the store is replaced by
+/// a new full copy. This bounds the number of requests in a restore.
 const SMALL_CHUNKS_MAX: u64 = 1_500;
 
-/// The copies of the partitions that this broker leads.
+/// Copies the compacted partitions that this broker leads to the object store.
 #[derive(Debug)]
 pub(super) struct Copier {
     parts: Arc<CatalogParts>,
     wanted: Notify,
-    /// Held during a pass.
+    /// Held while partitions are being copied to the object store, so that only one run is in
+    /// progress.
     turn: tokio::sync::Mutex<()>,
     copies: Mutex<BTreeMap<PartitionKey, CopyState>>,
 }
 
-/// The newest generation of a partition's copy.
+/// The state of the newest generation of a compacted partition's copy in the object store. A
+/// generation is a full copy of the log plus the records appended since.
 #[derive(Clone, Copy, Debug)]
 struct CopyState {
-    /// The leader epoch in which the state was read from the store.
+    /// The partition's leader epoch when the state of its copy was read from the object store.
     leader_epoch: LeaderEpoch,
     last: Option<Chunk>,
     chunks: u64,
     bytes: u64,
 }
 
-/// The part of a log's state that decides whether its copy can be continued.
+/// The offsets and size of a compacted log. They decide whether its copy in the object store can be
+/// extended or must start over.
 #[derive(Clone, Copy, Debug)]
 struct LogState {
     start: i64,
@@ -64,12 +71,13 @@ impl Copier {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks for a pass.
+    /// Wakes the task that copies compacted partitions to the object store.
     pub(super) fn wake(&self) {
         self.wanted.notify_one();
     }
 
-    /// The offset below which the store has a partition, or 0 if unknown.
+    /// The offset up to which a compacted partition has been copied to the object store, or 0 if
+    /// unknown.
     pub(super) fn copied_end(&self, key: PartitionKey) -> i64 {
         let last = self.copies().get(&key).and_then(|state| state.last);
         last.filter(|chunk| chunk.end >= chunk.valid_from).map_or(0, |chunk| chunk.end)
@@ -87,7 +95,8 @@ impl Copier {
         }
     }
 
-    /// Brings every copy up to date. Returns the first failure.
+    /// Brings the object store copy of every locally led compacted partition up to date. Returns
+    /// the first failure.
     pub(super) async fn copy_all(&self) -> Result<(), Problem> {
         let _turn = self.turn.lock().await;
         let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
@@ -179,7 +188,8 @@ impl CopyState {
         Self { leader_epoch, last: chunks.last().copied(), chunks: chunks.len() as u64, bytes }
     }
 
-    /// The chunk after which the generation goes on, or `None` if a new one must begin.
+    /// Returns the last chunk of a compacted partition's copy in the object store, if that copy can
+    /// be extended. `None` if a new full copy must be started.
     fn continued(&self, log: &LogState, now_ms: i64, retention_ms: i64) -> Option<Chunk> {
         self.last.filter(|last| {
             let may_lack_tombstones =
@@ -210,7 +220,8 @@ impl LogState {
     }
 }
 
-/// Reads one chunk of whole batches from `start` on, and returns it with its end offset. Blocks.
+/// Reads whole batches from offset `start` up to `limit`, enough for one object of the partition's
+/// copy in the store. Returns them with their end offset. Blocks.
 fn read(partition: &Partition, start: i64, limit: i64) -> Result<(Bytes, i64), String> {
     let failed = |error: &dyn std::fmt::Display| {
         format!("cannot read {}: {error}", partition.topic_partition())
@@ -238,7 +249,7 @@ fn read(partition: &Partition, start: i64, limit: i64) -> Result<(Bytes, i64), S
     Ok((chunk.freeze(), next.get()))
 }
 
-/// The chunks of a partition's copies.
+/// Lists the chunk objects in which a compacted partition has been copied to the object store.
 pub(super) async fn list(
     store: &dyn ObjectStore,
     key: PartitionKey,
@@ -247,7 +258,8 @@ pub(super) async fn list(
     Ok(objects.iter().filter_map(|object| Chunk::parse(&object.name, object.bytes)).collect())
 }
 
-/// Deletes the generations that a complete one had replaced by `before_ms`.
+/// Deletes the old generations (full copies) of a compacted partition from the object store. Keeps
+/// the newest complete one that began by `before_ms`, and all later ones.
 async fn prune(store: &dyn ObjectStore, key: PartitionKey, before_ms: i64) -> Result<(), Problem> {
     let mut chunks = list(store, key).await?;
     let all = generations(chunks.clone());
@@ -256,7 +268,7 @@ async fn prune(store: &dyn ObjectStore, key: PartitionKey, before_ms: i64) -> Re
     delete(store, key, chunks).await
 }
 
-/// Deletes all copies of a topic.
+/// Deletes the object store copies of all partitions of a compacted topic.
 pub(super) async fn delete_topic(
     store: &dyn ObjectStore,
     topic: &DeletedTopic,

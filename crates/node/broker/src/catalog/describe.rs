@@ -1,4 +1,4 @@
-//! Extracts the catalog's metadata from a metadata image, without secrets.
+//! Extracts the cluster description for the restore catalog from a metadata image, without secrets.
 
 use super::parts::overrides;
 use crate::common::node_context::NodeContext;
@@ -11,7 +11,8 @@ use keld_security::acl::Acl;
 use keld_types::TopicName;
 use std::collections::BTreeSet;
 
-/// The topic options whose defaults decide which records a topic keeps.
+/// The topic configs that decide which records a topic retains. The restore catalog records their
+/// values even if they are inherited from the broker's defaults.
 const INHERITED: [&str; 6] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -43,8 +44,9 @@ pub(super) fn is_restoring(image: &ClusterImage, topic: &TopicName) -> bool {
     MirrorOptions::of(overrides(image, topic)).link.as_deref() == Some(RESTORE_LINK)
 }
 
-/// How the store has a topic's records, or `None` if the catalog leaves the topic out. Internal topics
-/// are left out, because they describe this cluster or, as for pipes, contain passwords.
+/// How a topic's records are kept in the object store: tiered, copied or not at all. `None` if the
+/// restore catalog omits the topic. Internal topics are omitted, because they describe this cluster
+/// or, in the case of pipes, contain passwords.
 pub(super) fn storage_of(
     node: &NodeConfig,
     image: &ClusterImage,
@@ -65,7 +67,8 @@ pub(super) fn storage_of(
     })
 }
 
-/// This cluster's defaults of the options that a topic's entry lists as inherited.
+/// This cluster's defaults for the topic configs that decide retention, which are listed in
+/// `INHERITED`.
 pub(super) fn topic_defaults(node_context: &NodeContext) -> Configs {
     let (layers, config) = (node_context.layers(), node_context.config());
     let entries =
@@ -73,7 +76,7 @@ pub(super) fn topic_defaults(node_context: &NodeContext) -> Configs {
     entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
 }
 
-/// The metadata of `image`, without deleted topics.
+/// Describes the cluster in `image` for the restore catalog, without deleted topics.
 pub(super) fn metadata(node_context: &NodeContext, image: &ClusterImage) -> Metadata {
     let (node, defaults) = (node_context.config(), topic_defaults(node_context));
     let topics = image.topic_ids.values().filter_map(|id| image.topics.get(id));
@@ -128,7 +131,8 @@ fn topic_entry(
     })
 }
 
-/// The dynamic settings of `image` that another cluster can use.
+/// The dynamic broker configs, group configs and quotas in `image` that can be restored into
+/// another cluster.
 pub(super) fn settings(image: &ClusterImage) -> Settings {
     let mut settings = Settings::default();
     for (resource, configs) in image.configs.iter() {

@@ -1,5 +1,5 @@
-//! Runs queries that can take longer than a request. The client repeats its query until the job has
-//! a response.
+//! Runs restore catalog queries that can outlast a request as background jobs. The client repeats
+//! its query until the job has a response.
 
 use crate::common::node_context::NodeContext;
 use keld_catalog::{CatalogResponse, Problem};
@@ -11,14 +11,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
-/// The most jobs at once. Each can hold the listing of a whole cluster.
+/// The maximum number of concurrent restore catalog jobs. Each can hold the object listing of a
+/// whole cluster in memory.
 const JOBS_MAX: usize = 4;
-/// How long a request waits for its job.
+/// How long a restore catalog query waits for its background job before it responds with the job's
+/// progress.
 const WAIT: Duration = Duration::from_millis(500);
-/// A job that no client has asked about for this long is dropped, so that its response is never stale.
+/// A background job is dropped if no client has polled it for this long, so that a later query
+/// never gets its stale response.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 
-/// How far a job is.
+/// The progress of a background job that answers a restore catalog query.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) done: AtomicU64,

@@ -14,7 +14,7 @@ use std::ops::Range;
 const CONCURRENT_READS: usize = 16;
 const MANIFEST_SUFFIX: &str = ".rsm-manifest";
 
-/// A segment in the directory of `owner`.
+/// A remote segment found by listing the object store directory of the partition `owner`.
 #[derive(Debug)]
 pub(super) struct ListedSegment {
     pub(super) owner: RemotePartition,
@@ -27,7 +27,7 @@ impl ListedSegment {
         self.segment.key(&self.owner, kind)
     }
 
-    /// Reads the `.indexes` object. The inner error says why it is unusable.
+    /// Reads a remote segment's `.indexes` object. The inner error says why it is unusable.
     pub(super) async fn indexes(
         &self,
         store: &dyn ObjectStore,
@@ -37,21 +37,25 @@ impl ListedSegment {
     }
 }
 
-/// The listing of one partition in the object store.
+/// The remote segments of one partition, as found by listing the object store.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
-    /// The usable segments of the latest history, in offset order.
+    /// The usable remote segments that belong to the partition's latest leader epoch history, in
+    /// offset order.
     pub(super) chain: Vec<StoredSegment<ListedSegment>>,
     /// Why a segment that has a manifest is unusable, by its base offset.
     pub(super) broken: BTreeMap<i64, String>,
-    /// The locations of the missing manifests, by base offset. An unfinished upload has none either.
+    /// The locations of missing segment manifests, by the segment's base offset. A manifest may be
+    /// lost, or its upload may never have finished.
     unfinished: BTreeMap<i64, String>,
-    /// The location of the newest origin's directory.
+    /// The object store directory of the newest topic that the partition takes segments from. A
+    /// restored topic can take them from several.
     directory: String,
 }
 
 impl Listing {
-    /// Lists the segments of partition `index` that a topic with these origins has below `end`.
+    /// Lists the remote segments of partition `index` below offset `end`. `origins` names the
+    /// topics whose object store directories hold them.
     pub(super) async fn read(
         store: &dyn ObjectStore,
         origins: &Origins,
@@ -111,7 +115,7 @@ impl Listing {
         Ok(())
     }
 
-    /// The parts of `wanted` that no usable segment has, in order.
+    /// The offset ranges within `wanted` that no usable remote segment covers, in order.
     pub(super) fn missing(&self, wanted: Range<i64>) -> Vec<Range<i64>> {
         let first = self.chain.first().map_or(wanted.end, |it| it.offsets.start);
         let last = self.chain.last().map_or(wanted.end, |it| it.offsets.end);
@@ -122,7 +126,8 @@ impl Listing {
         within.filter(|gap| !gap.is_empty()).collect()
     }
 
-    /// The remains of a segment that would have had some of `offsets`.
+    /// Describes a damaged or incomplete remote segment that would have held some of the missing
+    /// `offsets`, if there is one.
     pub(super) fn cause(&self, offsets: &Range<i64>) -> Option<&String> {
         let within =
             self.broken.range(offsets.clone()).chain(self.unfinished.range(offsets.clone()));
@@ -130,7 +135,8 @@ impl Listing {
         within.chain(before).map(|(_, reason)| reason).next()
     }
 
-    /// Says why the store lacks `offsets`.
+    /// Builds a message that explains why the records at `offsets` are missing from the object
+    /// store.
     pub(super) fn explain(&self, offsets: &Range<i64>) -> String {
         let cause = self.cause(offsets).cloned();
         let cause = cause.unwrap_or_else(|| format!("{} has no segment with them", self.directory));

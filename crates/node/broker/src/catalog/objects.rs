@@ -1,4 +1,5 @@
-//! Reads and writes the catalog's objects, and words the errors for the user of `keld restore`.
+//! Reads and writes the objects of the restore catalog, and turns failures into error messages for
+//! `keld restore`.
 
 use bytes::Bytes;
 use keld_catalog::{Problem, keys};
@@ -34,7 +35,8 @@ pub(super) async fn read<T, E: Display>(
     Ok(attempt(store.get(key, None).await.map_err(store_problem)?))
 }
 
-/// Reads the version of a mark or of the metadata that was written at `time_ms`.
+/// Reads the version of a restore catalog object, either cluster metadata or an offset snapshot,
+/// that was written at `time_ms`.
 pub(super) async fn read_version<T: DeserializeOwned>(
     store: &dyn ObjectStore,
     directory: &str,
@@ -53,7 +55,8 @@ pub(super) async fn write_version(
     store.put(&keys::version(directory, time_ms), bytes).await.map_err(store_problem)
 }
 
-/// The times of the versions in a directory, ascending.
+/// Lists the versions of a restore catalog object in the store's `directory`. Each is identified by
+/// its write time in Unix milliseconds. The result is ascending.
 pub(super) async fn versions(
     store: &dyn ObjectStore,
     directory: &str,

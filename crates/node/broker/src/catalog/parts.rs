@@ -1,4 +1,4 @@
-//! The broker components that the catalog's tasks use.
+//! The broker components that the restore catalog's tasks use.
 
 use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;
@@ -15,7 +15,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Handles to the broker components that the catalog uses.
+/// Handles to the broker components that the restore catalog uses.
 #[derive(Debug)]
 pub(crate) struct CatalogParts {
     pub(crate) node_context: Arc<NodeContext>,
@@ -36,14 +36,15 @@ impl CatalogParts {
         self.store().location("").trim_end_matches('/').to_owned()
     }
 
-    /// The time between two marks, or `None` if the catalog is off.
+    /// The interval between the restore catalog's marks (offset snapshots), or `None` if the
+    /// catalog is disabled.
     pub(super) fn interval(&self) -> Option<Duration> {
         let ms = u64::try_from(self.node_context.config().catalog.interval_ms).unwrap_or(0);
         (ms > 0).then(|| Duration::from_millis(ms))
     }
 
-    /// The id of this cluster's catalog. It is the id of `__remote_log_metadata`, which changes
-    /// exactly when the cluster forgets its remote segments.
+    /// The id of this cluster's restore catalog. It is the topic id of `__remote_log_metadata`, so
+    /// it changes exactly when the cluster loses the metadata of its remote segments.
     pub(super) fn catalog_id(&self) -> Option<Id> {
         let image = self.node_context.image();
         image.topic(&TopicName::new(METADATA_TOPIC)).map(|topic| topic.id.into())
@@ -70,7 +71,8 @@ impl CatalogParts {
     }
 }
 
-/// A failure within this cluster, as opposed to one of the store.
+/// Builds the error for a restore or catalog operation that failed because of this cluster, not
+/// because of the object store.
 pub(super) fn cluster_problem(error: impl Display) -> Problem {
     Problem::new(error.to_string(), "see `keld cluster health`, then run the same command again")
 }

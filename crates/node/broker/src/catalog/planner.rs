@@ -4,8 +4,8 @@ use super::describe;
 use super::jobs::Progress;
 use super::objects::{read_version, store_problem};
 use super::parts::{CatalogParts, overrides};
+use super::restorable_offsets::{Survey, SurveyRequest};
 use super::sources::{self, Selection, unreadable};
-use super::survey::{Survey, SurveyRequest};
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
     Configs, Cut, GroupOffsets, Id, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest,
@@ -25,23 +25,26 @@ use std::sync::atomic::Ordering;
 
 /// The number of partitions whose objects are listed at once.
 const CONCURRENT_PARTITIONS: usize = 8;
-/// The longest value of a topic option.
+/// The maximum length in bytes of a topic config value.
 const VALUE_BYTES_MAX: usize = 32_767;
-/// The registry's topic. `keld restore` fills it if it exists but is empty.
+/// The schema registry's topic. `keld restore` fills it if it exists but is empty.
 const SCHEMAS_TOPIC: &str = "_schemas";
-/// The most names in one warning.
+/// The maximum number of names listed in one warning of a restore plan.
 const NAMES_SHOWN_MAX: usize = 10;
 
-/// One topic while it is being planned.
+/// A topic whose restore is being planned.
 struct Draft<'a> {
     entry: &'a TopicEntry,
     name: TopicName,
-    /// The topics whose directories have its segments, ending with the topic itself.
+    /// The topics whose object store directories hold this topic's segments: any that it was
+    /// restored from, and last the topic itself.
     origins: Origins,
     target: Target,
-    /// The offsets that an earlier run of this restore chose.
+    /// The offset range of each partition that an earlier run of the same restore chose, if there
+    /// was such a run.
     earlier: Option<Vec<Range<Offset>>>,
-    /// By partition index. Empty if the topic is not restored.
+    /// What the object store holds of each partition, by partition index. Empty if the topic is not
+    /// restored.
     surveys: Vec<Survey>,
 }
 
@@ -50,7 +53,8 @@ struct Planner<'a> {
     request: &'a PlanRequest,
     selection: &'a Selection,
     image: Arc<ClusterImage>,
-    /// The marks read so far, oldest first, and the number of earlier ones.
+    /// The catalog's marks (periodic snapshots of partition and group offsets) read so far, oldest
+    /// first. `unread_marks` counts the earlier ones.
     marks: Vec<Mark>,
     unread_marks: usize,
     warnings: Vec<String>,
@@ -106,8 +110,8 @@ pub(super) async fn plan(
 }
 
 impl<'a> Planner<'a> {
-    /// Reads up to `count` earlier marks. A damaged one counts as missing, unless it is the one to
-    /// restore.
+    /// Reads up to `count` more of the catalog's marks (offset snapshots), going back in time. A
+    /// damaged mark counts as missing, unless it is the one being restored.
     async fn read_marks(&mut self, count: usize) -> Result<(), Problem> {
         let (times, directory) =
             (&self.selection.mark_times, keys::marks(self.selection.source.id));
@@ -235,7 +239,8 @@ impl<'a> Planner<'a> {
         limits
     }
 
-    /// Cuts through the transactions, reading as many earlier marks as that takes.
+    /// Lowers each partition's restore end offset from its limit in `limits` until no transaction
+    /// is restored only in part. Reads as many earlier marks (offset snapshots) as that requires.
     async fn cut(&mut self, limits: &BTreeMap<PartitionKey, Limit>) -> Result<Cut, Problem> {
         if self.request.partial_transactions {
             let ends = limits.iter().map(|(key, limit)| (*key, limit.end)).collect();
@@ -343,7 +348,8 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// Keeps the offsets in the topics that are still to be restored, and moves them into their ranges.
+/// Selects the committed group offsets to restore. Keeps those on topics whose restore is not
+/// finished, and clamps each to its partition's restored offset range.
 fn groups(mut groups: Vec<GroupOffsets>, topics: &[TopicPlan]) -> Vec<GroupOffsets> {
     let unfinished =
         topics.iter().filter(|it| matches!(it.target, Target::Absent | Target::Restoring));
@@ -360,7 +366,8 @@ fn groups(mut groups: Vec<GroupOffsets>, topics: &[TopicPlan]) -> Vec<GroupOffse
     groups
 }
 
-/// Removes the settings that this cluster has already.
+/// Removes from the `settings` to restore those broker configs, group configs and quotas that this
+/// cluster already sets.
 fn unset(mut settings: Settings, image: &ClusterImage) -> Settings {
     let own = describe::settings(image);
     settings.brokers.retain(|name, _| !own.brokers.contains_key(name));

@@ -1,4 +1,4 @@
-//! Finds the catalogs in the store, and chooses the version that a restore uses.
+//! Finds the restore catalogs in the object store, and chooses the version that a restore uses.
 
 use super::objects::{read_version, store_problem, versions};
 use super::parts::{CatalogParts, overrides};
@@ -10,26 +10,29 @@ use std::cmp::Reverse;
 /// How many versions of a catalog's metadata are searched for a deleted topic.
 const VERSIONS_SEARCHED_MAX: usize = 1_000;
 
-/// The version of a catalog that a restore uses.
+/// The restore catalog, and the version of it, that was chosen for a restore.
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) source: Source,
-    /// The metadata, with only the topics to restore.
+    /// The cluster metadata from the restore catalog, reduced to the topics to restore.
     pub(super) metadata: Metadata,
-    /// The times of the marks up to the one to restore, ascending. Never empty.
+    /// The write times of the catalog's marks (offset snapshots), ascending and ending with the
+    /// mark to restore. Never empty.
     pub(super) mark_times: Vec<i64>,
-    /// The number of catalogs that other clusters wrote, apart from this one.
+    /// The number of restore catalogs from other clusters in the object store, not counting the
+    /// selected catalog.
     pub(super) alternatives: usize,
 }
 
-/// The versions in one catalog, ascending. Neither list is empty.
+/// The write times of one restore catalog's metadata versions and marks (offset snapshots),
+/// ascending. Neither list is empty.
 struct CatalogVersions {
     id: Id,
     metadata: Vec<i64>,
     marks: Vec<i64>,
 }
 
-/// The error for a version that cannot be read.
+/// Builds the error for a restore catalog version, written at `time_ms`, that cannot be read.
 pub(super) fn unreadable(reason: String, time_ms: i64) -> Problem {
     Problem::new(
         reason,
@@ -37,7 +40,7 @@ pub(super) fn unreadable(reason: String, time_ms: i64) -> Problem {
     )
 }
 
-/// All catalogs, newest first.
+/// Lists the restore catalogs that any cluster has written to the object store, newest first.
 pub(super) async fn list(parts: &CatalogParts) -> Result<Vec<Source>, Problem> {
     let mut sources = Vec::new();
     for catalog in catalogs(parts, None).await? {
@@ -47,8 +50,9 @@ pub(super) async fn list(parts: &CatalogParts) -> Result<Vec<Source>, Problem> {
     Ok(sources)
 }
 
-/// Chooses the newest catalog that has what `request` asks for. One that has records is preferred,
-/// because clients of a wiped cluster often create empty topics of the same names.
+/// Chooses the newest restore catalog that has the topics that `request` asks for. A catalog in
+/// which they have records is preferred, because clients of a wiped cluster often recreate them
+/// empty.
 pub(super) async fn select(
     parts: &CatalogParts,
     request: &PlanRequest,
@@ -147,7 +151,8 @@ impl CatalogVersions {
         }
     }
 
-    /// The version at the requested time. Without a time, the last one that has the requested topics.
+    /// Selects the version of this restore catalog that was current at the requested time. If no
+    /// time is given, selects the newest version that contains the requested topics.
     async fn select(
         &self,
         parts: &CatalogParts,
@@ -175,7 +180,8 @@ impl CatalogVersions {
     }
 }
 
-/// Whether `request` names `topic`. A repeated restore stays with the topic that it first chose.
+/// Whether the restore `request` selects `topic`. If several topics had that name, a repeated
+/// restore selects only the topic id that its first run chose.
 fn is_requested(parts: &CatalogParts, request: &PlanRequest, topic: &TopicEntry) -> bool {
     let target = TopicName::new(request.rename.as_ref().unwrap_or(&topic.name).as_str());
     let chosen = Origins::of(overrides(&parts.node_context.image(), &target)).0.pop();

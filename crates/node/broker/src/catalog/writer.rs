@@ -1,12 +1,14 @@
-//! Writes the catalog's metadata and marks. The active broker with the lowest id does that.
+//! Writes the restore catalog to the object store: the cluster's metadata, and the marks (periodic
+//! snapshots of partition and group offsets). Only the active broker with the lowest id writes it.
 //!
-//! It asks the other brokers once per interval, and uses the store only if something has changed. It
-//! writes and deletes only in this cluster's own catalog, and only the copies of its own topics.
+//! That broker queries the other brokers once per interval, and uses the store only if something
+//! has changed. It writes and deletes only in this cluster's own catalog, and only the copies of
+//! its own topics.
 
 use super::copier::{self, Copier};
 use super::objects::{read_version, store_problem, versions, write_version};
 use super::parts::{CatalogParts, cluster_problem, overrides};
-use super::{describe, reports};
+use super::{describe, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures_util::future::join_all;
@@ -24,15 +26,17 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon a metadata change is written, and how soon a failed or incomplete mark is followed up.
+/// The delay before the restore catalog is updated ahead of its regular interval: after a metadata
+/// change, or after a mark (offset snapshot) failed or was incomplete.
 const PROMPT_INTERVAL: Duration = Duration::from_secs(2);
-/// How often the brokers are asked for one mark while a leader or coordinator is missing.
+/// The maximum number of times that the brokers are asked for their offsets for one mark (offset
+/// snapshot), while some leader or coordinator has not reported.
 const ROUNDS_MAX: u32 = 5;
 const ROUND_BACKOFF: Duration = Duration::from_millis(200);
-/// The most old versions that are deleted with one mark.
+/// The maximum number of old versions of a restore catalog object that one catalog update deletes.
 const DELETES_MAX: usize = 100;
 
-/// The writer of the metadata and the marks.
+/// Writes the restore catalog's cluster metadata and marks (offset snapshots) to the object store.
 #[derive(Debug)]
 pub(super) struct Writer {
     parts: Arc<CatalogParts>,
@@ -44,19 +48,21 @@ pub(super) struct Writer {
 #[derive(Debug, Default)]
 struct State {
     builder: MarkBuilder,
-    /// The metadata of the last update, without deleted topics.
+    /// The cluster metadata as described at the last update of the restore catalog, without deleted
+    /// topics.
     described: Option<Metadata>,
     stored: Option<Stored>,
 }
 
-/// The part of this cluster's catalog that is in the object store.
+/// The versions of this cluster's restore catalog that exist in the object store.
 #[derive(Debug)]
 struct Stored {
     id: Id,
     metadata: Option<Metadata>,
     metadata_times: VecDeque<i64>,
     mark_times: VecDeque<i64>,
-    /// The highest time used in a key, also by a write that may have failed.
+    /// The highest timestamp used in the key of a catalog object, including by writes that may have
+    /// failed.
     last_ms: i64,
 }
 
@@ -119,7 +125,7 @@ impl Writer {
         }
     }
 
-    /// Updates the catalog now, if this broker writes it.
+    /// Updates the restore catalog now, if this broker is the one that writes it.
     pub(super) async fn flush(&self) -> Result<(), Problem> {
         // A mark that lacks commits is normally followed by a complete one.
         if !self.is_elected() || self.update().await? || self.update().await? {
@@ -131,7 +137,8 @@ impl Writer {
         ))
     }
 
-    /// Writes what has changed. Returns `false` if the newest mark may lack commits.
+    /// Writes new versions of the restore catalog's metadata and mark (offset snapshot), if they
+    /// have changed. Returns `false` if the newest mark may lack some transaction commits.
     async fn update(&self) -> Result<bool, Problem> {
         let (parts, store) = (&*self.parts, self.parts.store());
         let mut state = self.state.lock().await;
@@ -168,7 +175,8 @@ impl Writer {
         swept.map(|()| builder.is_complete())
     }
 
-    /// Collects the brokers' reports. Returns the metadata image that they were compared with.
+    /// Collects every broker's offsets and transaction commits into `builder`, for the next mark
+    /// (offset snapshot). Returns the metadata image against which the reports were checked.
     async fn observe(&self, builder: &mut MarkBuilder) -> Arc<ClusterImage> {
         let mut rounds = 0;
         loop {
@@ -217,9 +225,11 @@ impl Writer {
         if broker == self.parts.node_context.config().node_id {
             return Some(match query {
                 CatalogQuery::Commits(after) => {
-                    CatalogResponse::Commits(reports::commits(&self.parts, after).await)
+                    CatalogResponse::Commits(offset_reports::commits(&self.parts, after).await)
                 }
-                _offsets => CatalogResponse::Offsets(reports::offsets(&self.parts, &self.copier)),
+                _offsets => {
+                    CatalogResponse::Offsets(offset_reports::offsets(&self.parts, &self.copier))
+                }
             });
         }
         let resource = DescribeConfigsResource {
@@ -239,7 +249,8 @@ impl Writer {
         CatalogResponse::parse(&lines)
     }
 
-    /// Finds where the catalog ends. A damaged newest version is replaced by a new one.
+    /// Finds the latest versions of this cluster's restore catalog in the object store, so that
+    /// writing can continue from them. If the newest version is damaged, a new one replaces it.
     async fn load(&self, builder: &mut MarkBuilder) -> Result<Stored, Problem> {
         let store = self.parts.store();
         self.parts.remote.store.may_write().await.map_err(store_problem)?;
@@ -266,8 +277,8 @@ impl Writer {
         })
     }
 
-    /// Deletes the copies of topics that were deleted or are no longer compacted, after their grace
-    /// period. Lists those that remain in `metadata`.
+    /// Deletes the object store copies of topics that were deleted or are no longer compacted, once
+    /// their grace period has ended. Topics still in their grace period are listed in `metadata`.
     async fn sweep(
         &self,
         image: &ClusterImage,
@@ -319,7 +330,8 @@ impl Writer {
         result
     }
 
-    /// Deletes the versions that had been replaced by `before_ms`.
+    /// Deletes the versions of a restore catalog object that a newer version had replaced by
+    /// `before_ms`. `times` lists the versions in `directory`.
     async fn prune(
         &self,
         directory: &str,

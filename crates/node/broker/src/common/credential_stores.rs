@@ -23,7 +23,8 @@ impl CredentialStores {
         stores.push((options.clone(), store));
     }
 
-    /// The oldest live store with these options. A newer one may not have its keys yet.
+    /// Finds the oldest credential store in use that was built from these options. The oldest is
+    /// chosen because a newer one may not have loaded the identity provider's keys yet.
     pub(crate) fn find(&self, options: &SaslOptions) -> Option<Arc<SharedStore>> {
         let stores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         stores.iter().filter(|(known, _)| known == options).find_map(|(_, store)| store.upgrade())

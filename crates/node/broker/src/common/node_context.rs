@@ -44,7 +44,8 @@ pub(crate) struct NodeContext {
     /// metrics.
     pub(crate) traffic: Traffic,
     pub(crate) credential_stores: super::credential_stores::CredentialStores,
-    /// Answers hidden configs on behalf of services that run beside the node.
+    /// Serves status reports, as hidden broker configs in DescribeConfigs, for the services that
+    /// run alongside the node.
     pub(crate) reports: std::sync::OnceLock<ReportProvider>,
     config: ArcSwap<NodeConfig>,
     layers: ArcSwap<BrokerLayers>,
@@ -61,7 +62,8 @@ pub(crate) struct NodeContext {
 
 type ReportFn = dyn Fn(&str) -> Option<Vec<String>> + Send + Sync;
 
-/// Returns the lines of the hidden config with the given name, or `None` for an unknown name.
+/// A callback that serves reports as hidden broker configs in DescribeConfigs. Given a config name,
+/// it returns the report's lines, or `None` for an unknown name.
 pub(crate) struct ReportProvider(pub(crate) Box<ReportFn>);
 
 impl std::fmt::Debug for ReportProvider {

@@ -29,8 +29,9 @@ pub const AUDIT_REPLICAS: usize = 3;
 /// Keld's own topics. Each has one partition.
 const TOPICS: [&str; 4] = [AUDIT_TOPIC, "_schemas", "__keld_pipes", "__keld_pipe_positions"];
 
-/// How long after this broker joins a topic may still be created by a node that has not seen it. The
-/// replication factor of a topic that appears later was chosen deliberately.
+/// How long after this broker joins the cluster another node may still create an internal topic
+/// without counting this broker. A topic that appears later is assumed to have a deliberately
+/// chosen replication factor.
 const CREATION_WINDOW: Duration = Duration::from_secs(60);
 
 /// The pause after a reassignment request, in which its result reaches this broker's metadata.

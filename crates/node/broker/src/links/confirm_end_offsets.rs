@@ -1,7 +1,8 @@
-//! The task that confirms the source's end offsets, on which lag and promotion rest.
+//! The task that confirms the end offsets of a cluster link's source cluster. The reported mirror
+//! lag and the promotion of mirrors depend on them.
 //!
 //! Each round asks every source broker for metadata, and each source leader for its log end offset.
-//! [`SourceViews::confirm`] decides which of those offsets count.
+//! [`SourceViews::confirm`] decides which of those offsets can be trusted.
 
 use super::broker_handles::Shared;
 use super::link::Link;

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// How long a read waits for remote storage.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The result of one read.
+/// The record batches returned by one read of a local replica.
 #[derive(Default)]
 pub(super) struct Batches {
     /// The batches. The last one may be incomplete.
@@ -19,8 +19,9 @@ pub(super) struct Batches {
     pub(super) has_more: bool,
 }
 
-/// Reads at least one batch from `offset` on, or from the log start offset if that is higher. A read
-/// from disk ends at the offset that `end` picks.
+/// Reads at least one batch of a local replica, starting at `offset` or at the log start offset if
+/// that is higher. The callback `end` returns the offset at which a read from the local disk must
+/// stop.
 pub(super) async fn read(
     shared: &Shared,
     partition: &Arc<Partition>,

@@ -68,8 +68,8 @@ enum RegistrationProgress {
     /// This metadata update adds this process's registration, so all partitions in the metadata
     /// image must be applied now.
     JustRegistered,
-    /// This process's registration was already in the metadata, so only the changes of each update
-    /// are applied.
+    /// This process's broker registration was in the cluster metadata before the current update.
+    /// Each metadata update is therefore applied incrementally.
     Registered,
 }
 
@@ -265,8 +265,9 @@ impl Publisher {
         }
     }
 
-    /// Brings back the kept replicas of the `touched` topics that undelete a topic. Returns the
-    /// records of the topics that this update undeletes.
+    /// Restores the local replicas that were kept after a topic's deletion, for each topic in
+    /// `touched` that this metadata update undeletes. Returns the name of each such topic and the
+    /// description saved when it was deleted.
     async fn undelete_topics(
         &self,
         image: &ClusterImage,

@@ -11,8 +11,10 @@ use keld_types::{
 };
 use std::collections::BTreeMap;
 
-/// Describes the topics that `loaded` deletes, without their local replicas. Empty if there is no
-/// grace period. Must run before the group coordinator learns of the deletion.
+/// Builds the description that undelete needs for each topic that the metadata update `loaded`
+/// deletes. The local replicas are not filled in yet. Empty if deleted topics have no grace period.
+/// Must run before the group coordinator learns of the deletion and drops the topics' committed
+/// offsets.
 pub(super) fn describe_deleted(
     node_context: &NodeContext,
     groups: &Groups,
@@ -84,8 +86,8 @@ fn collect_offsets(
     }
 }
 
-/// Commits the kept offsets for the undeleted `topic`. Unlike an admin client, the coordinator can
-/// do that for a group that has members.
+/// Restores the group offsets that were saved when `topic` was deleted, now that it is undeleted.
+/// Unlike an admin client, the coordinator can commit offsets for a group that has members.
 ///
 /// The replies are not awaited. `keld topic undelete` checks every offset, and commits those of
 /// groups whose coordinator has moved since.

@@ -37,12 +37,12 @@ const MEASUREMENTS_MAX: usize = 4;
 /// The maximum number of share groups whose start offsets are requested concurrently.
 const SHARE_REQUESTS_MAX: usize = 64;
 
-/// How much a measurement finds out.
+/// Which values a consumer lag measurement collects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Depth {
-    /// The lag in offsets, which needs no read of a log.
+    /// Measure only the consumer lag in offsets, which requires no log reads.
     Records,
-    /// Also the age of the first unread records.
+    /// Measure the lag in offsets and also in time, as the age of the first unread record.
     Seconds,
 }
 

@@ -9,7 +9,8 @@ use keld_config::{
     BrokerLayers, ConfigError, ConfigProviderEnv, Properties, is_store_option, resolve,
 };
 
-/// The same access that resolved `server.properties`, which is outside the simulated environment.
+/// Gives config providers access to the real environment variables and files, as when
+/// `server.properties` was resolved. This bypasses the simulated I/O environment.
 const PROVIDER_ENV: ConfigProviderEnv = ConfigProviderEnv {
     variable: |name| std::env::var(name).ok(),
     file: |path| std::fs::read(path),
@@ -32,8 +33,9 @@ pub(crate) fn resolved_value(
     Ok(resolve(&properties, &PROVIDER_ENV)?.remove(name))
 }
 
-/// Returns `layers` with the references resolved. One that cannot be resolved is logged and stays
-/// as it is, so the listener keeps its previous keystore while other options take effect. Blocks.
+/// Returns `layers` with config provider references, such as `${dir:/secret:tls.key}`, resolved. A
+/// reference that cannot be resolved is logged and left unchanged, so the listener keeps its
+/// previous keystore while other options take effect. Blocks.
 pub(crate) fn resolved_layers(layers: &BrokerLayers) -> BrokerLayers {
     let mut resolved = layers.clone();
     for (name, value) in &mut resolved.dynamic_broker {

@@ -5,9 +5,9 @@ use keld_config::NodeConfig;
 use keld_security::expiry::StoreEntry;
 use keld_transport::tls::{CertificateMonitor, InvalidSecurityConfig, TlsAcceptor, TlsConnector};
 
-/// Loads the TLS settings that differ between the node's configuration and `new`. With
-/// `rereads_stores`, also loads all other stores, because setting an unchanged path announces new
-/// content. Blocks.
+/// Checks that the TLS settings in `new` that differ from the node's configuration can be loaded.
+/// If `rereads_stores` is set, also loads the unchanged keystores and truststores, because setting
+/// the same path again signals that the file has changed. Blocks.
 pub(crate) fn check(
     node_context: &NodeContext,
     new: &NodeConfig,

@@ -66,7 +66,8 @@ impl Tiered {
         Self { world, bucket, topic }
     }
 
-    /// Partition 0 has the offsets below 120 only in remote storage, and those below 130 locally.
+    /// Starts a node whose partition 0 has 130 records. The offsets below 120 are only in remote
+    /// storage, and the rest are on the local disk.
     pub(super) fn filled(options: &[(&str, &str)]) -> Self {
         let tiered = Self::new(options);
         tiered.write(0, 0..130);

@@ -11,9 +11,10 @@ use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The Produce version of producers that add their partitions explicitly.
+/// The Produce version used by transactional producers that add their partitions explicitly, with
+/// AddPartitionsToTxn.
 pub(super) const ANNOUNCED: i16 = 11;
-/// The Produce version that adds partitions implicitly.
+/// The Produce version with which a write implicitly adds its partition to the transaction.
 pub(super) const JOINING: i16 = 12;
 
 /// A transactional producer as initialized by the coordinator.

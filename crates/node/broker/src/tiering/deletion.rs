@@ -1,4 +1,4 @@
-//! Deletes remote segments (T5, T8).
+//! Deletes remote segments (invariants T5 and T8 in `docs/design/tiered-storage.md`).
 //!
 //! The order is: `DELETE_SEGMENT_STARTED`, the manifest, the other objects, then
 //! `DELETE_SEGMENT_FINISHED`. Only objects that this cluster's metadata names are ever deleted.
@@ -29,8 +29,9 @@ impl Deleter {
         Self { remote, concurrency: ConcurrencyLimit::default() }
     }
 
-    /// Whether a deletion that has begun may be completed. A write that timed out can still take
-    /// effect, so the objects of a failed attempt are deleted only after one more request timeout.
+    /// Whether the objects of a segment in the state `DELETE_SEGMENT_STARTED` may be deleted now.
+    /// An upload request that timed out can still take effect, so deletion waits for one more
+    /// request timeout.
     pub(super) fn is_settled(&self, segment: &RemoteSegment) -> bool {
         let timeout_ms = self.remote.option(|it| it.store.timeout.as_millis());
         let now_ms = self.remote.node_context.env.clock.wall_ms();
@@ -38,8 +39,9 @@ impl Deleter {
         segment.state == SegmentState::DeleteStarted && age_ms.is_ok_and(|age| age >= timeout_ms)
     }
 
-    /// Deletes the finished and the settled ones of `segments`, and begins the deletion of the
-    /// unfinished ones.
+    /// Deletes the remote `segments` that were fully uploaded, and those whose deletion began at
+    /// least a request timeout ago. Unfinished uploads are only marked for deletion, because their
+    /// writes may still take effect.
     pub(super) async fn delete(
         &self,
         partition: &RemotePartition,

@@ -10,21 +10,23 @@ use keld_types::{BrokerId, TopicIdPartition};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Work that concerns the whole broker, most important first.
+/// The kinds of broker-wide tiered storage work for which a fault can be reported, most important
+/// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum StoreWork {
     Marker,
     Write,
     Read,
     Delete,
-    /// Reading `__remote_log_metadata` from this broker.
+    /// Fetching `__remote_log_metadata` from the broker with the given id.
     Metadata(BrokerId),
 }
 
-/// Work on one partition, most important first.
+/// The kinds of per-partition tiered storage work for which a fault can be reported, most important
+/// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum PartitionWork {
-    /// The check that every offset is in one of the tiers.
+    /// The check that every offset is on the local disk or in remote storage.
     Coverage,
     Read,
     Maintenance,
@@ -58,7 +60,8 @@ impl Faults {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a fault. If the slot has one already, its start time is kept.
+    /// Records a tiered storage fault for the source `slot`. If that source already has a fault,
+    /// the earlier start time is kept.
     pub(super) fn report(&self, slot: FaultSlot, kind: FaultKind, message: String) {
         let now_ms = self.node_context.env.clock.wall_ms();
         let mut slots = self.slots();
@@ -82,24 +85,26 @@ impl Faults {
         }
     }
 
-    /// Drops the faults of work that this broker no longer does.
+    /// Removes the tiered storage faults of work that this broker no longer does, that is, those
+    /// for which `is_current` returns `false`.
     pub(super) fn retain(&self, is_current: impl Fn(FaultSlot) -> bool) {
         self.slots().retain(|slot, _| is_current(*slot));
     }
 
-    /// When the fault in `slot` last occurred, in Unix milliseconds.
+    /// When the tiered storage fault of the source `slot` last occurred, in Unix milliseconds.
     pub(super) fn last_occurrence_ms(&self, slot: FaultSlot) -> Option<i64> {
         self.slots().get(&slot).map(|entry| entry.last_ms)
     }
 
-    /// The most important fault of the store.
+    /// The most important current fault that affects the object store as a whole, not just one
+    /// partition.
     pub(super) fn of_store(&self) -> Option<TieringFault> {
         let slots = self.slots();
         let first = slots.first_key_value().filter(|(slot, _)| matches!(slot, FaultSlot::Store(_)));
         first.map(|(_, entry)| entry.fault.clone())
     }
 
-    /// The most important fault of a partition.
+    /// The most important current tiered storage fault of a partition.
     pub(super) fn of_partition(&self, id: TopicIdPartition) -> Option<TieringFault> {
         let slot = |work| FaultSlot::Partition(id, work);
         let range = slot(PartitionWork::Coverage)..=slot(PartitionWork::Maintenance);

@@ -6,7 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The highest concurrency that an option can ask for.
+/// The total number of permits in a concurrency limit's semaphore, which is also the highest limit
+/// that can be configured.
 const PERMITS: u32 = 1 << 20;
 
 /// Admits at most a given number of tasks at once, in arrival order.
@@ -20,8 +21,8 @@ impl Default for ConcurrencyLimit {
 }
 
 impl ConcurrencyLimit {
-    /// Waits until fewer than `limit` tasks run. Each takes its share of a fixed number of permits,
-    /// so the limit may change between calls.
+    /// Waits until fewer than `limit` tasks are running, and admits the caller. Each task takes the
+    /// fraction `1 / limit` of a fixed number of permits, so `limit` may change between calls.
     pub(super) async fn enter(&self, limit: u64) -> SemaphorePermit<'_> {
         let limit = u32::try_from(limit).unwrap_or(PERMITS).clamp(1, PERMITS);
         self.0.acquire_many(PERMITS / limit).await.expect("the semaphore is never closed")
@@ -31,7 +32,7 @@ impl ConcurrencyLimit {
 /// A token bucket that may go into debt by one request.
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
-    /// The balance in bytes, and the time at which it was computed.
+    /// The token bucket's balance in bytes, and the time at which it was computed.
     balance: Mutex<Option<(f64, Monotonic)>>,
 }
 

@@ -22,10 +22,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A replica's place in the schedule.
+/// The scheduling state of one replica's tiering task.
 #[derive(Debug, Default)]
 struct Schedule {
-    /// `None` while the replica's task runs.
+    /// The state that the replica's tiering task keeps between runs. `None` while the task is
+    /// running and holds it.
     memory: Option<TaskMemory>,
     /// Whether the task must run another round before it ends.
     is_due: bool,
@@ -84,12 +85,13 @@ impl TieringManager {
         self.follower.save_snapshot();
     }
 
-    /// Records that the image has all metadata that was committed at `as_of`.
+    /// Records that this broker's metadata image includes all changes that were committed at the
+    /// time `as_of`.
     pub(crate) fn mark_caught_up(&self, as_of: Monotonic) {
         self.sweeper.current_as_of.send_replace(Some(as_of));
     }
 
-    /// Starts the tasks of the replicas that a metadata update concerns.
+    /// Starts the tiering tasks of the local replicas that a metadata update affects.
     pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta) {
         let LoadedDelta { before, after, delta } = loaded;
         if !delta.deleted_topics.is_empty() || !delta.changed_configs.is_empty() {
@@ -122,8 +124,10 @@ impl TieringManager {
         topic_config(&self.remote.node_context, image, topic).tiering.enabled
     }
 
-    /// If a partition still has segments from before tiering was turned off, the time by which the
-    /// deletions in flight have been recorded. Trimming must not rely on those segments.
+    /// The time before which no local segment may be deleted after tiering is turned on again.
+    /// Remote segments from before it was turned off may still be being deleted, so they must not
+    /// count as uploaded. By this time those deletions have been recorded. `None` if there are no
+    /// such segments.
     fn deletions_end(&self, replica: &Partition) -> Option<Monotonic> {
         let node_context = &self.remote.node_context;
         let is_empty = self.remote.metadata.with_index(replica.id(), |index| index.is_empty());
@@ -150,7 +154,8 @@ impl TieringManager {
         }
     }
 
-    /// Makes a tiered replica's task run a round, after `change` has been applied to its schedule.
+    /// Applies `change` to a tiered replica's scheduling state, then makes its background task run
+    /// another round of tiering work.
     fn schedule(self: &Arc<Self>, replica: Arc<Partition>, change: impl FnOnce(&mut Schedule)) {
         if !replica.is_tiered() {
             return;
@@ -207,8 +212,9 @@ impl TieringManager {
         }
     }
 
-    /// Moves new requests into `memory`, and returns whether the task runs another round. If not,
-    /// the schedule takes the memory back.
+    /// Returns whether a replica's tiering task should run another round, after merging newly
+    /// scheduled work, such as a segment roll, into the task's state `memory`. If not, `memory` is
+    /// stored for the task's next run.
     fn continues(&self, id: TopicIdPartition, memory: &mut TaskMemory, is_idle: bool) -> bool {
         let mut schedules = self.schedules();
         let schedule = schedules.entry(id).or_default();
@@ -222,8 +228,9 @@ impl TieringManager {
         is_due || !is_idle
     }
 
-    /// Checks the marker at startup, so that wrong settings show before the first upload, and again
-    /// while there is a fault that no other request is testing.
+    /// Tests the object store by reading its ownership marker. Does so at startup, so that wrong
+    /// settings show before the first upload. Repeats it while the store has a fault and no other
+    /// request would reveal its recovery.
     async fn probe_store(&self) {
         let RemoteStorage { store, faults, node_context, .. } = &*self.remote;
         let mut backoff = self.backoff();

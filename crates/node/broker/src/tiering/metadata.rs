@@ -1,6 +1,7 @@
-//! This broker's copy of the state in `__remote_log_metadata`, and writes to that topic.
+//! This broker's copy of the remote segment metadata in `__remote_log_metadata`. This module also
+//! writes to that topic.
 //!
-//! The state changes only by applying fetched records in offset order, so every broker derives the
+//! The copy changes only by applying fetched records in offset order, so every broker derives the
 //! same state. Any task may fetch: a record that another has already applied is skipped.
 
 use super::metadata_client::{FetchedRecords, MetadataClient, MetadataLeader};
@@ -19,13 +20,14 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The maximum number of records in one batch. It keeps batches far below 1 MB.
+/// The maximum number of records per batch written to `__remote_log_metadata`. It keeps batches far
+/// below 1 MB.
 const BATCH_RECORDS_MAX: usize = 500;
 
 /// Connections per broker. A write that awaits its commit delays later requests on its connection.
 const CONNECTIONS: usize = 2;
 
-/// The backoff between attempts of a request to the metadata topic.
+/// The backoff between attempts of a request to `__remote_log_metadata`.
 pub(super) const RETRY_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
@@ -34,7 +36,7 @@ pub(super) const RETRY_BACKOFF: Backoff =
 #[error("the metadata of remote segments is still loading")]
 pub(crate) struct MetadataLoading;
 
-/// A request to the metadata topic failed. A write may still take effect.
+/// A request to `__remote_log_metadata` failed. A failed write may still take effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot {action} {METADATA_TOPIC}: {code}")]
 pub(crate) struct MetadataError {
@@ -45,9 +47,9 @@ pub(crate) struct MetadataError {
 #[derive(Debug, Default)]
 struct Replica {
     state: MetadataState,
-    /// The partitions of the metadata topic that have been read to their end at least once.
+    /// The partitions of `__remote_log_metadata` that have been read to their end at least once.
     loaded: BTreeSet<PartitionIndex>,
-    /// The records applied since the last snapshot.
+    /// The number of segment metadata records applied since the last snapshot.
     unsaved_records: u64,
 }
 
@@ -98,35 +100,39 @@ impl RemoteMetadata {
         })
     }
 
-    /// Calls `read` with the state as far as it has been read. `read` must take no lock.
+    /// Calls `read` with the remote segment metadata that this broker has loaded so far. `read`
+    /// must not take a lock.
     pub(super) fn with_state<T>(&self, read: impl FnOnce(&MetadataState) -> T) -> T {
         read(&self.read().state)
     }
 
-    /// Signals each change of the state, and each partition that finishes loading.
+    /// Returns a receiver that is notified when the remote segment metadata changes, and when a
+    /// partition of `__remote_log_metadata` finishes loading.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// Reads a partition's records up to the current end of the metadata topic.
+    /// Reads `__remote_log_metadata` to its current end, so that the segment metadata of partition
+    /// `id` is up to date.
     pub(crate) async fn catch_up(&self, id: TopicIdPartition) -> Result<(), MetadataError> {
         let Some(topic) = self.topic() else { return Ok(()) };
         self.read_to_end(topic.id, BTreeMap::from([(route(&topic, id), None)])).await
     }
 
-    /// Reads the whole metadata topic up to its current end.
+    /// Reads all partitions of `__remote_log_metadata` up to their current ends.
     pub(super) async fn catch_up_all(&self) -> Result<(), MetadataError> {
         let Some(topic) = self.topic() else { return Ok(()) };
         let ends = topic.partitions.keys().map(|partition| (*partition, None));
         self.read_to_end(topic.id, ends.collect()).await
     }
 
-    /// Creates the metadata topic unless it exists, and returns its ID.
+    /// Creates `__remote_log_metadata` unless it exists, and returns its topic id.
     pub(crate) async fn ensure_topic(&self) -> Result<TopicId, MetadataError> {
         self.existing_topic().await.map(|topic| topic.id)
     }
 
-    /// Appends records of one partition. Returns once they are committed and applied here.
+    /// Appends segment metadata `records`, which must all describe the same partition, to
+    /// `__remote_log_metadata`. Returns once they are committed and this broker has applied them.
     pub(crate) async fn write(&self, records: &[MetadataRecord]) -> Result<(), MetadataError> {
         let Some(first) = records.first() else { return Ok(()) };
         let topic = self.existing_topic().await?;
@@ -143,8 +149,9 @@ impl RemoteMetadata {
         Ok(())
     }
 
-    /// Adds `segments`, which come from [`RemoteSegment::adopted_from`], to `target`, in the given
-    /// order. Skips those that it has already.
+    /// Registers `segments`, which another topic uploaded, as remote segments of `target`, in the
+    /// given order. They must come from [`RemoteSegment::adopted_from`]. Skips those that `target`
+    /// already has.
     pub(crate) async fn adopt(
         &self,
         target: &RemotePartition,
@@ -169,12 +176,14 @@ impl RemoteMetadata {
         Ok(())
     }
 
-    /// Drops the empty entry of a deleted topic's partition.
+    /// Removes a deleted topic's partition from the remote segment metadata, once it has no
+    /// segments left.
     pub(super) fn forget(&self, id: TopicIdPartition) {
         self.lock().state.forget(id);
     }
 
-    /// Starts from a snapshot, unless records have been applied already.
+    /// Initializes the remote segment metadata from the snapshot `state`, unless records have been
+    /// applied already.
     pub(super) fn install(&self, state: MetadataState) {
         let mut replica = self.lock();
         if replica.state.topic_id == TopicId::ZERO {
@@ -182,7 +191,8 @@ impl RemoteMetadata {
         }
     }
 
-    /// Encodes a snapshot if at least `records_min` records were applied since the last one.
+    /// Encodes a snapshot of the remote segment metadata, if at least `records_min` records were
+    /// applied since the last snapshot.
     pub(super) fn snapshot(&self, records_min: u64) -> Option<Vec<u8>> {
         if !self.has_unsaved(records_min) {
             return None;
@@ -195,13 +205,13 @@ impl RemoteMetadata {
         self.read().unsaved_records >= records_min
     }
 
-    /// The metadata topic, if it exists.
+    /// The topic `__remote_log_metadata`, if it exists.
     pub(super) fn topic(&self) -> Option<Arc<TopicImage>> {
         self.node_context.image_now().topic(&self.topic_name).cloned()
     }
 
-    /// Fetches once from `partitions` of `leader`, and applies the records. Returns the high
-    /// watermarks, or the first error.
+    /// Fetches once from the `partitions` of `__remote_log_metadata` that `leader` leads, and
+    /// applies the records. Returns the high watermarks, or the first error.
     pub(super) async fn poll(
         &self,
         client: &MetadataClient,
@@ -239,8 +249,9 @@ impl RemoteMetadata {
         self.replica.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next offset of each of `partitions`, and whether all are loaded. Discards a state that
-    /// comes from an earlier topic of the same name.
+    /// Returns the next offset to fetch from each of these `partitions` of `__remote_log_metadata`,
+    /// and whether all have been read to their end before. Discards the segment metadata if it came
+    /// from an earlier topic of that name.
     fn positions(
         &self,
         topic_id: TopicId,
@@ -288,8 +299,9 @@ impl RemoteMetadata {
         }
     }
 
-    /// Continues at the log start after the position fell outside the log. The state is kept: it
-    /// may be the only record of some segments, and replaying records again is harmless.
+    /// Resumes reading a partition of `__remote_log_metadata` at its log start offset `start`,
+    /// after the fetch offset `asked` was out of range. The segment metadata read so far is kept:
+    /// it may be the only record of some segments, and replaying records again is harmless.
     fn reposition(
         &self,
         topic_id: TopicId,
@@ -391,7 +403,7 @@ impl RemoteMetadata {
     }
 }
 
-/// The partition of the metadata topic that has the records of `id`.
+/// The partition of `__remote_log_metadata` that stores the segment metadata of partition `id`.
 pub(super) fn route(topic: &TopicImage, id: TopicIdPartition) -> PartitionIndex {
     metadata_partition(id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
 }

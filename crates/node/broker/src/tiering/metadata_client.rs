@@ -16,13 +16,14 @@ use keld_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The size limit of a fetch. Its records are decoded and applied without yielding.
+/// The size limit in bytes of a fetch from `__remote_log_metadata`. It is small because the records
+/// are decoded and applied without yielding.
 const FETCH_BYTES: i32 = 256 << 10;
 
 /// The ListOffsets timestamp for the log start.
 const EARLIEST: i64 = -2;
 
-/// A partition leader of the metadata topic.
+/// A broker that leads partitions of `__remote_log_metadata`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct MetadataLeader {
     pub(super) topic_id: TopicId,
@@ -33,7 +34,7 @@ pub(super) struct MetadataLeader {
 #[derive(Debug)]
 pub(super) struct FetchedRecords {
     pub(super) records: Vec<(Offset, MetadataRecord)>,
-    /// The end of the last batch, if there was one.
+    /// The offset after the last fetched batch, if there was one.
     pub(super) next_offset: Option<Offset>,
     pub(super) high_watermark: Offset,
 }
@@ -50,7 +51,7 @@ impl MetadataClient {
         Self { brokers: BrokerClient::new(Arc::clone(node_context), "tiering", connections) }
     }
 
-    /// `request.timeout.ms`.
+    /// The value of `request.timeout.ms`.
     pub(super) fn timeout(&self) -> Duration {
         self.brokers.timeout()
     }

@@ -15,18 +15,19 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The snapshot's file, in the first log directory.
+/// The name of the snapshot file of the remote segment metadata, in the first log directory.
 const SNAPSHOT_FILE: &str = "remote-log-metadata.snapshot";
 
-/// A snapshot is saved when this many records are new, at most once in [`SNAPSHOT_INTERVAL`], and
-/// at shutdown.
+/// A snapshot of the remote segment metadata is saved after this many new records, at most once in
+/// [`SNAPSHOT_INTERVAL`]. One is also saved at shutdown.
 const SNAPSHOT_RECORDS: u64 = 1000;
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The longest wait of a fetch.
+/// The maximum wait time of a fetch from `__remote_log_metadata`.
 const POLL_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// How long fetches may fail before that is a fault. A leader failover takes less.
+/// How long fetches from `__remote_log_metadata` may fail before a fault is reported. A leader
+/// failover takes less time.
 const FAILURE_TOLERANCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -47,14 +48,16 @@ impl MetadataFollower {
         Self { node_context, metadata, faults, saving: Mutex::default() }
     }
 
-    /// Loads the snapshot, then follows the topic. Never returns.
+    /// Loads the snapshot of the remote segment metadata, then keeps fetching
+    /// `__remote_log_metadata`. Never returns.
     pub(super) async fn run(self: &Arc<Self>) {
         let this = Arc::clone(self);
         self.node_context.env.block("load remote metadata", move || this.load_snapshot()).await;
         tokio::join!(self.follow_leaders(), self.save_periodically());
     }
 
-    /// Saves a snapshot if anything has changed since the last one. Blocks.
+    /// Saves a snapshot of the remote segment metadata to disk, if it has changed since the last
+    /// snapshot. Blocks.
     pub(super) fn save_snapshot(&self) {
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         let (Some(path), Some(snapshot)) = (self.path(), self.metadata.snapshot(1)) else { return };
@@ -120,7 +123,7 @@ impl MetadataFollower {
         }
     }
 
-    /// The partitions of the metadata topic, by leader.
+    /// The partitions of `__remote_log_metadata`, by leader.
     fn leaders(&self) -> BTreeMap<MetadataLeader, Vec<PartitionIndex>> {
         let mut leaders = BTreeMap::<_, Vec<_>>::new();
         let Some(topic) = self.metadata.topic() else { return leaders };

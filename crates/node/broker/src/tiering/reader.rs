@@ -14,11 +14,11 @@ mod error;
 mod handle;
 mod in_place;
 mod layout;
+mod lru_map;
 mod offsets;
 mod read_ahead;
 mod recent_reads;
 mod records;
-mod slots;
 
 pub(crate) use error::{Blocked, Deferred, Wakeup};
 pub(crate) use handle::RemoteReader;

@@ -3,10 +3,10 @@
 
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
 use super::faults::{FaultSlot, PartitionWork, StoreWork};
-use super::holds::is_adopting;
 use super::limits::ConcurrencyLimit;
 use super::metadata::MetadataLoading;
 use super::replica_view::{ReplicaView, policy_of, topic_config};
+use super::segment_adoption::is_adopting;
 use super::storage::RemoteStorage;
 use super::task_error::TaskError;
 use super::upload::Uploader;
@@ -17,22 +17,23 @@ use keld_tiering::{ObjectKind, Planner, RemotePartition, SegmentState};
 use keld_types::{InjectedBug, LeaderEpoch, Offset};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The number of replicas that use blocking threads at once, so that thousands of partitions do not
-/// crowd out other disk work.
+/// The maximum number of replicas whose tiering tasks use blocking threads at once, so that
+/// thousands of partitions do not crowd out other disk work.
 const BLOCKING_CALLS_MAX: u64 = 4;
 
 /// How long an undeleted partition may lack its remote segments before that is a fault.
 const ADOPTION_TOLERANCE_MS: i64 = 60_000;
 
-/// The state that a replica's task keeps between rounds.
+/// The state that a replica's tiering task keeps between rounds of work.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TaskMemory {
-    /// Whether a replica was added, which then copies less if the active segment is uploaded.
+    /// Whether the active segment should be rolled because a replica was added. Once that segment
+    /// is uploaded, the new replica has less to copy from the leader.
     pub(super) wants_roll: bool,
-    /// Whether the next round may roll. It is set once per task interval, because under constant
-    /// writes every round could find a reason to.
+    /// Whether the next round of tiering work may roll the active segment. It is set only once per
+    /// task interval, because under constant writes every round could otherwise roll it.
     pub(super) may_roll: bool,
-    /// Local segments are kept until this time.
+    /// No uploaded segment is deleted from the local disk before this time.
     pub(super) trim_after: Option<Monotonic>,
     /// The active segment's base offset, and when it was first seen with records.
     active_since: Option<(Offset, i64)>,
@@ -43,7 +44,7 @@ pub(super) struct TaskMemory {
 /// The result of a round of tiering work that did not fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RoundOutcome {
-    /// Nothing is due.
+    /// The replica has no tiering work due.
     Idle,
     /// Something changed, so more work may be due.
     Progress,
@@ -63,7 +64,8 @@ pub(super) struct ReplicaTasks {
     next_probe: Mutex<Option<Monotonic>>,
 }
 
-/// The replica that a round works on.
+/// The replica that one round of tiering work (upload, retention and deletion) processes, with a
+/// snapshot of its log.
 struct Round<'a> {
     replica: &'a Arc<Partition>,
     partition: RemotePartition,
@@ -125,7 +127,8 @@ impl ReplicaTasks {
         Ok(wanted.into_iter().find(|one| outcomes.contains(one)).unwrap_or(RoundOutcome::Idle))
     }
 
-    /// Returns `None` if the replica is gone, offline or no longer tiered.
+    /// Collects the inputs for one round of tiering work on `replica`. Returns `None` if the
+    /// replica is deleted, offline or no longer tiered.
     async fn begin<'a>(&self, replica: &'a Arc<Partition>) -> Result<Option<Round<'a>>, TaskError> {
         let node_context = &self.remote.node_context;
         let Some(state) = self.block(replica, Partition::tier_state).await? else {
@@ -252,7 +255,8 @@ impl ReplicaTasks {
         is_due
     }
 
-    /// Reports offsets that are in neither tier (T1), and ends a read fault whose segment is gone.
+    /// Reports offsets that are neither on the local disk nor in remote storage (invariant T1 in
+    /// `docs/design/tiered-storage.md`). Also clears a read fault whose segment no longer exists.
     async fn check_coverage(&self, round: &Round<'_>) -> Result<(), TaskError> {
         let (remote, Round { partition, view, .. }) = (&self.remote, round);
         if let Some(key) = remote.unreadable_key(partition.id) {

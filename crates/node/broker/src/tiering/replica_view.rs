@@ -1,4 +1,5 @@
-//! Collects the planner's inputs for one replica.
+//! Collects a snapshot of one replica's log and topic limits, from which the tiering planner
+//! decides what to upload and delete.
 
 use super::metadata::{MetadataLoading, RemoteMetadata};
 use crate::common::node_context::NodeContext;
@@ -32,7 +33,8 @@ impl ReplicaView {
         Self { id, segments: segments.collect(), state, policy, now_ms }
     }
 
-    /// Calls `decide` with a planner for the partition's current remote segments.
+    /// Calls `decide` with a tiering planner, which chooses what to upload or delete from this
+    /// replica's log and the partition's current remote segments.
     pub(super) fn plan<T>(
         &self,
         metadata: &RemoteMetadata,

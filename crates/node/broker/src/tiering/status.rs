@@ -13,7 +13,7 @@ use keld_replication::Partition;
 use keld_tiering::Policy;
 use std::sync::Arc;
 
-/// The components that the status is read from.
+/// The broker components from which the tiered storage status is collected.
 #[derive(Debug)]
 pub(crate) struct StatusSource {
     pub(crate) node_context: Arc<NodeContext>,
@@ -23,7 +23,7 @@ pub(crate) struct StatusSource {
 }
 
 impl StatusSource {
-    /// The current status. Blocks, but sends no request to the store.
+    /// Returns the current tiered storage status. Blocks, but sends no request to the object store.
     pub(crate) fn status(&self) -> TieringStatus {
         let replicas = self.partitions.partitions();
         let tiered = replicas.iter().filter(|replica| replica.is_tiered());
@@ -54,7 +54,7 @@ impl StatusSource {
         }
     }
 
-    /// Returns `None` for an offline replica.
+    /// The tiered storage status of one replica. `None` if the replica is offline.
     fn partition(&self, replica: &Partition) -> Option<PartitionTiering> {
         let (state, name, id) =
             (replica.tier_state().ok()??, replica.topic_partition(), replica.id());

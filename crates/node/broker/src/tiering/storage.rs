@@ -20,7 +20,7 @@ pub(crate) struct RemoteStorage {
     pub(crate) metadata: Arc<RemoteMetadata>,
     pub(super) node_context: Arc<NodeContext>,
     pub(super) faults: Arc<Faults>,
-    /// The options at startup.
+    /// The tiered storage options at startup.
     initial_options: TieringOptions,
     /// The key of the object that each partition's read fault is about.
     unreadable: Mutex<BTreeMap<TopicIdPartition, String>>,
@@ -48,7 +48,7 @@ impl RemoteStorage {
         }))
     }
 
-    /// Reads the current options, some of which are dynamic.
+    /// Calls `read` with the current tiered storage options, some of which can change at run time.
     pub(super) fn option<T>(&self, read: impl FnOnce(&TieringOptions) -> T) -> T {
         read(self.node_context.config().tiering.as_ref().unwrap_or(&self.initial_options))
     }

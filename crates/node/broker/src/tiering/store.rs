@@ -1,4 +1,5 @@
-//! The broker's object store: opened on first use, metered, and writable only while the marker
+//! The broker's object store for tiered storage. It is opened on first use, and its requests are
+//! counted. It is writable only while the ownership marker, an object under the store's key prefix,
 //! names this cluster.
 //!
 //! A store that cannot be opened or reached never stops the broker. It is reported as a fault.
@@ -24,8 +25,8 @@ use tokio::runtime::Handle;
 /// The largest request body that is hashed on a request thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// How long writes rely on one reading of the marker. It bounds how long a cluster keeps writing
-/// after another has taken its prefix over.
+/// How long writes to the object store rely on one read of its ownership marker. This bounds how
+/// long a cluster keeps writing after another cluster has taken over its key prefix.
 const MARKER_VALIDITY: Duration = Duration::from_secs(60);
 
 /// The minimum interval between attempts to open the store with fresh credentials.
@@ -34,7 +35,7 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// How much longer than the client's own time limit a request may take.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 
-/// The result of reading the marker.
+/// The cluster that owns the object store's key prefix, according to the ownership marker object.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum PrefixOwner {
     ThisCluster,
@@ -52,9 +53,9 @@ struct Client {
 #[derive(Debug, Default)]
 struct State {
     client: Option<Client>,
-    /// The counts of the clients that were replaced.
+    /// The request counts of earlier object store clients that have since been replaced.
     earlier_counts: RequestCounts,
-    /// When the marker last named this cluster.
+    /// When the object store's ownership marker was last seen to name this cluster.
     owned_at: Option<Monotonic>,
 }
 
@@ -83,12 +84,13 @@ impl RemoteStore {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The requests since the broker started.
+    /// The number of object store requests since the broker started.
     pub(super) fn counts(&self) -> RequestCounts {
         total_counts(&self.state())
     }
 
-    /// Succeeds if this cluster owns the prefix. Claims a prefix that has no marker.
+    /// Succeeds if this cluster owns the object store's key prefix. If the prefix has no ownership
+    /// marker object yet, writes one to claim it.
     pub(crate) async fn may_write(&self) -> Result<(), StoreError> {
         match self.owner().await? {
             PrefixOwner::ThisCluster => Ok(()),
@@ -96,14 +98,16 @@ impl RemoteStore {
         }
     }
 
-    /// Makes this cluster the owner of the prefix.
+    /// Makes this cluster the owner of the object store's key prefix, by overwriting the ownership
+    /// marker.
     pub(crate) async fn take_over(&self) -> Result<(), StoreError> {
         let put = async { self.client().await?.put(MARKER_KEY, self.own_marker()).await };
         self.track(StoreWork::Marker, MARKER_KEY, put).await?;
         self.read_marker().await.map(drop)
     }
 
-    /// The owner of the prefix. Sends no request while a recent reading names this cluster.
+    /// Returns which cluster owns the object store's key prefix, according to the ownership marker
+    /// object. Sends no request if the marker recently named this cluster.
     pub(super) async fn owner(&self) -> Result<PrefixOwner, StoreError> {
         let now = self.node_context.env.clock.monotonic();
         if self.state().owned_at.is_some_and(|at| now < at + MARKER_VALIDITY) {
@@ -112,7 +116,8 @@ impl RemoteStore {
         self.read_marker().await
     }
 
-    /// Reads the marker, and creates it if there is none.
+    /// Reads the marker object that says which cluster owns the object store's key prefix. Creates
+    /// it for this cluster if there is none.
     pub(super) async fn read_marker(&self) -> Result<PrefixOwner, StoreError> {
         let (slot, asked_at) = (FaultSlot::Store(StoreWork::Marker), self.now());
         let read = || async {
@@ -143,7 +148,8 @@ impl RemoteStore {
         Ok(PrefixOwner::Other { cluster_id: marker.cluster_id })
     }
 
-    /// Runs a request with a deadline, and reports its failure as a fault of `work`.
+    /// Runs an object store request with a deadline. A failure is reported as a tiered storage
+    /// fault for this kind of `work`.
     pub(super) async fn track<T>(
         &self,
         work: StoreWork,
@@ -179,8 +185,9 @@ impl RemoteStore {
         self.track(StoreWork::Write, key, self.send(key, size, request)).await
     }
 
-    /// Runs a request whose body has `size` bytes. Its first poll hashes the body for the
-    /// signature, which would stall a request thread, so a large one is polled on a blocking thread.
+    /// Runs an object store request whose body has `size` bytes. The first poll of an S3 request
+    /// hashes the body to sign it. For a large body that would stall a request thread, so that poll
+    /// runs on a blocking thread.
     async fn send<T: Send + 'static>(
         &self,
         key: &str,
@@ -207,7 +214,8 @@ impl RemoteStore {
         StoreError::Failed { location: self.location(key), reason }
     }
 
-    /// Like [`Self::track`], and a success ends the fault of `work`.
+    /// Runs an object store request like [`Self::track`]. On success, also clears the fault that
+    /// was reported for this kind of `work`.
     async fn run<T>(
         &self,
         work: StoreWork,
@@ -219,7 +227,8 @@ impl RemoteStore {
         Ok(value)
     }
 
-    /// The current client. After the store has rejected the credentials, they are loaded again.
+    /// Returns the current object store client. If the store has rejected the credentials, they are
+    /// loaded again first.
     async fn client(&self) -> Result<Arc<dyn ObjectStore>, StoreError> {
         let now = self.now();
         let is_usable = |client: &&Client| {

@@ -1,13 +1,14 @@
 //! Deletes the remote segments of deleted topics, after their grace period, and of topics that have
-//! turned tiering off (T8).
+//! turned tiering off (invariant T8 in `docs/design/tiered-storage.md`).
 //!
-//! A topic that is missing from an outdated image may be new instead of deleted. The sweeper
-//! therefore acts only on an image that has everything committed when it noticed the topic.
+//! A topic that is missing from an outdated metadata image may be new instead of deleted. The
+//! sweeper therefore first waits until its image includes every change that was committed when it
+//! noticed the topic.
 
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
-use super::holds::Heirs;
 use super::metadata::route;
 use super::replica_view::topic_config;
+use super::segment_adoption::Heirs;
 use super::storage::RemoteStorage;
 use super::task_error::TaskError;
 use keld_controller::{Command, Reply};
@@ -23,15 +24,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// How many task intervals other brokers leave a deleted partition to the leader of its metadata
-/// partition. That leader may be an Apache Kafka broker, which does not sweep.
+/// The number of tiering task intervals after which any broker may delete a deleted partition's
+/// remote segments. Until then that is left to the leader of its partition of
+/// `__remote_log_metadata`. That leader may be an Apache Kafka broker, which never deletes them.
 const TAKEOVER_INTERVALS: u32 = 20;
 
-/// How long a purge may follow the deletion of a restored topic. Only a purge deletes its borrowed
-/// objects, and it needs their metadata for that.
+/// How long the remote segment metadata of a deleted, restored topic is kept in case a purge
+/// follows. Such a topic uses objects that another topic uploaded. Only a purge deletes those, and
+/// it needs the metadata to find them.
 const PURGE_DELAY_MS: i64 = 60_000;
 
-/// How long the sweeper waits to learn that its image is current.
+/// How long the task that deletes unneeded remote segments waits for confirmation that its metadata
+/// image is up to date.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -39,19 +43,21 @@ pub(super) struct Sweeper {
     remote: Arc<RemoteStorage>,
     deleter: Arc<Deleter>,
     quorum: QuorumHandle,
-    /// The image has everything that was committed at this time.
+    /// The latest time at which this broker's metadata image is known to have included all
+    /// committed changes.
     pub(super) current_as_of: watch::Sender<Option<Monotonic>>,
-    /// Signals a deleted topic or changed options.
+    /// Notified when a topic is deleted or its options change.
     pub(super) wakeup: Notify,
 }
 
 /// The next step for a partition that is deleted or no longer tiered.
 #[derive(Debug)]
 enum SweepStep {
-    /// Record the start of the grace period.
+    /// Record that the grace period has started, after which the partition's remote segments are
+    /// deleted.
     Mark,
     Delete(Vec<RemoteSegment>),
-    /// Drop the partition's empty entry.
+    /// Remove the partition from the remote segment metadata, because it has no segments left.
     Forget,
 }
 
@@ -65,7 +71,8 @@ impl Sweeper {
         Self { remote, deleter, quorum, current_as_of, wakeup }
     }
 
-    /// Sweeps once per task interval, and when woken. Never returns.
+    /// Deletes the remote segments that topics no longer need, once per
+    /// `remote.log.manager.task.interval.ms` and whenever woken. Never returns.
     pub(super) async fn run(&self) {
         let clock = &self.remote.node_context.env.clock;
         let mut due_since = BTreeMap::new();
@@ -186,7 +193,9 @@ impl Sweeper {
         }
     }
 
-    /// Whether this broker leads the partition or, if it is deleted, its metadata partition.
+    /// Whether this broker is responsible for deleting a partition's remote segments. The
+    /// partition's leader is. For a deleted partition, it is the leader of its partition of
+    /// `__remote_log_metadata`.
     fn is_responsible(&self, image: &ClusterImage, id: TopicIdPartition) -> bool {
         let leader = image.partition(id).map(|partition| partition.leader).or_else(|| {
             let topic = self.remote.metadata.topic()?;
@@ -195,7 +204,7 @@ impl Sweeper {
         leader == Some(self.remote.node_context.config().node_id)
     }
 
-    /// Waits until the image has everything that is committed now.
+    /// Waits until this broker's metadata image includes all changes that are committed now.
     async fn confirm_image(&self) -> Result<(), TaskError> {
         let clock = &self.remote.node_context.env.clock;
         let (now, mut as_of) = (clock.monotonic(), self.current_as_of.subscribe());

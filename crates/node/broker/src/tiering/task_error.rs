@@ -1,4 +1,4 @@
-//! The errors of uploads, trimming and deletions.
+//! The errors of tiering tasks: segment uploads, and deletions of local and remote segments.
 
 use super::faults::kind_of;
 use super::metadata::MetadataError;
@@ -27,7 +27,8 @@ pub(super) enum TaskError {
 }
 
 impl TaskError {
-    /// The kind of fault to report.
+    /// The kind of tiered storage fault to report for this error. `None` if the task was only
+    /// interrupted.
     pub(super) fn kind(&self) -> Option<FaultKind> {
         Some(match self {
             Self::Interrupted => return None,

@@ -1,4 +1,5 @@
-//! Uploads one sealed segment (T2, T3).
+//! Uploads one closed segment to remote storage (invariants T2 and T3 in
+//! `docs/design/tiered-storage.md`).
 //!
 //! The order is: `COPY_SEGMENT_STARTED`, the `.log`, `.indexes` and manifest objects, then
 //! `COPY_SEGMENT_FINISHED`. An upload holds one part in memory, and reads it on a blocking thread.
@@ -22,7 +23,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest wait for the quota before the leadership and the quota are checked again.
+/// The longest time that an upload waits for its rate limit before it checks the leadership and the
+/// rate limit again.
 const QUOTA_RECHECK: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -144,7 +146,8 @@ impl Uploader {
         Ok(store.track(StoreWork::Write, &key, upload.complete()).await?)
     }
 
-    /// Waits for the quota, then reads `range` of the segment.
+    /// Waits until the upload rate limit allows it, then reads the bytes `range` of the local
+    /// segment being uploaded.
     async fn read_part(
         &self,
         attempt: &Attempt<'_>,
@@ -171,7 +174,8 @@ impl Uploader {
         env.block("read a segment", read).await.ok_or(TaskError::Interrupted)?
     }
 
-    /// Hands an attempt that will never be finished to the sweep (T8).
+    /// Marks an upload attempt that will never finish as `DELETE_SEGMENT_STARTED`, so that its
+    /// objects are deleted later (invariant T8 in `docs/design/tiered-storage.md`).
     async fn abandon(&self, attempt: &Attempt<'_>) {
         // If a new leader has swept the attempt already, the first record makes it known again.
         let is_known = self.state_of(attempt).is_some();

@@ -7,16 +7,18 @@ use keld_transport::tls::InvalidSecurityConfig;
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Opens connections with the latest settings. Open connections keep theirs.
+/// Opens connections to other nodes with the latest TLS and SASL settings. Connections that are
+/// already open keep their settings.
 #[derive(Debug)]
 pub(crate) struct PeerNetwork {
-    /// The node's environment, without TLS and SASL.
+    /// The node's I/O environment, whose network does not apply TLS or SASL.
     plain: Env,
     current: RwLock<(ConnectionProtection, Arc<dyn Network>)>,
 }
 
 impl PeerNetwork {
-    /// Blocks while it reads certificates and keys.
+    /// Creates the network for connections to other nodes, with TLS and SASL. Blocks while it reads
+    /// certificates and keys.
     pub(crate) fn new(
         env: &Env,
         options: &ConnectionProtection,
@@ -30,7 +32,7 @@ impl PeerNetwork {
         Env { network: Arc::clone(self) as Arc<dyn Network>, ..self.plain.clone() }
     }
 
-    /// The settings of new connections.
+    /// The TLS and SASL settings for new connections.
     pub(crate) fn options(&self) -> ConnectionProtection {
         self.current.read().unwrap_or_else(PoisonError::into_inner).0.clone()
     }

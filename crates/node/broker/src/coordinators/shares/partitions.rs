@@ -372,7 +372,8 @@ struct Round {
     cold: Option<keld_log::CacheMiss>,
     /// The wakeups of the partitions that wait for remote storage.
     downloads: Vec<Wakeup>,
-    /// The errors of remote storage, which do not end the wait.
+    /// The partitions whose read from remote storage failed. These errors do not make the share
+    /// fetch respond early.
     faults: Vec<Fetched>,
     /// Whether the share fetch must try again at once, because a partition changed while it was
     /// being read.

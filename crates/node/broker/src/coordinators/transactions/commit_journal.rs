@@ -11,7 +11,8 @@ use keld_types::{Offset, TopicPartition};
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// The most markers that wait for a reader: about 16 MB.
+/// The maximum number of commit marker positions that the commit journal holds until they are read.
+/// They take about 16 MB.
 const MARKERS_MAX: usize = 500_000;
 
 /// The commits that this node has coordinated since it started.
@@ -20,7 +21,8 @@ pub(crate) struct CommitJournal(OnceLock<Mutex<Entries>>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// The number of commits so far.
+    /// The number of transaction commits since the node started, including those that are not in
+    /// the journal.
     count: u64,
     /// The recorded commits, each with the number of commits before it.
     commits: VecDeque<(u64, Commit)>,
@@ -34,7 +36,7 @@ impl Entries {
 }
 
 impl CommitJournal {
-    /// Starts recording.
+    /// Starts recording transaction commits in the journal.
     pub(crate) fn enable(&self) {
         self.0.get_or_init(Mutex::default);
     }
@@ -47,8 +49,8 @@ impl CommitJournal {
         Some(self.0.get()?.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Records a commit. An offset is `None` if it is unknown, or if a retry may have repeated the
-    /// marker.
+    /// Records a transaction commit with the offset of its marker in each partition. An offset is
+    /// `None` if it is unknown, or if a retry may have written the marker twice.
     pub(super) fn record(
         &self,
         image: &ClusterImage,
@@ -74,7 +76,8 @@ impl CommitJournal {
         }
     }
 
-    /// Forgets the first `skipped` commits. Returns the others, and the number of commits so far.
+    /// Drops the first `skipped` transaction commits from the journal, counted since the node
+    /// started. Returns the remaining ones, and the total number of commits since the node started.
     pub(crate) fn read(&self, skipped: u64) -> (Vec<Commit>, u64) {
         let Some(mut entries) = self.entries() else { return (Vec::new(), 0) };
         while entries.commits.front().is_some_and(|(number, _)| *number < skipped) {

@@ -24,7 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The longest pause between two looks at the commits that are in progress.
+/// The maximum interval between checks of whether the transaction commits in progress have written
+/// all their markers.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Serves the transactional ids that this node coordinates.

@@ -1,4 +1,5 @@
-//! The mirrors whose offsets a pass may write, and what their epochs tell about their history.
+//! Selects the mirror topics on which an offset sync may write group offsets, and infers from their
+//! leader epochs how they became mirrors.
 
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::links::broker_handles::{Shared, marks_of};

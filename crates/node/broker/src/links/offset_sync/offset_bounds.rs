@@ -1,4 +1,5 @@
-//! The log positions that bound a group's offsets on a mirror.
+//! Looks up the log offsets that limit which group offsets a cluster link may store on a mirror
+//! partition.
 
 use super::eligible_mirrors::MirrorOrigin;
 use super::pass_context::Pass;

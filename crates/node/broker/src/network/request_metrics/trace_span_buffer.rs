@@ -87,7 +87,7 @@ impl Traces {
     }
 }
 
-/// The position of the first batch that a request wrote or read.
+/// The topic, partition and offset of the first batch that a request wrote or read.
 pub(super) fn place(response: &Response, file: Option<FirstRange<'_>>) -> Option<TracedBatch> {
     match response {
         Response::Produce(answer) => answer.responses.iter().find_map(|topic| {

@@ -7,7 +7,8 @@ use std::fmt::{Display, Write as _};
 /// Groups with a longer ID are not exported, because every series repeats it.
 const GROUP_ID_BYTES_MAX: usize = 1_024;
 
-/// The series of a group for each topic: records, seconds and activity.
+/// The number of metric series exported per group and topic: the lag in records, the lag in
+/// seconds, and whether the group is active.
 const SERIES_PER_TOPIC: usize = 3;
 
 /// A gauge and its series in Prometheus' text format.
@@ -56,7 +57,8 @@ impl SeriesBudget {
         Self { left: series_max, omitted: 0 }
     }
 
-    /// Takes `series` of `group` from the budget, or counts them as omitted and returns false.
+    /// Reserves `series` metric series for `group` within the scrape's limit. If they do not fit or
+    /// the group id is too long, counts them as omitted and returns `false`.
     pub(super) fn admits(&mut self, group: &GroupLag, series: usize) -> bool {
         let fits = series <= self.left && group.id.as_str().len() <= GROUP_ID_BYTES_MAX;
         if fits {
@@ -73,8 +75,9 @@ impl SeriesBudget {
     }
 }
 
-/// Orders the groups by how much an alert needs them: active ones first, then by the order of
-/// magnitude of their lag. The exact lag would export other groups at every scrape.
+/// Orders the groups by their priority for export as metrics: active groups first, then by the
+/// order of magnitude of their lag. Ordering by the exact lag would change the set of exported
+/// groups at every scrape.
 pub(super) fn by_priority(lag: &Measurement) -> Vec<&GroupLag> {
     let mut groups: Vec<&GroupLag> = lag.groups.iter().collect();
     groups.sort_by_cached_key(|group| {

@@ -13,10 +13,11 @@ use keld_replication::{
 use keld_tiering::Lineage;
 use keld_types::{IsolationLevel, Offset};
 
-/// The maximum number of consecutive batches without a visible record that are skipped.
+/// The maximum number of consecutive batches without a consumer-visible record to skip when
+/// searching for a group's first unread record.
 const SKIPPED_BATCHES_MAX: usize = 1_000;
 
-/// The maximum number of page cache misses in one read.
+/// The maximum number of page cache misses while reading one batch for a consumer lag measurement.
 const CACHE_MISSES_MAX: usize = 16;
 
 /// The records of a batch are not decoded if their timestamps differ by at most this many
@@ -27,7 +28,8 @@ const PRECISION_MS: u64 = 1_000;
 #[derive(Debug)]
 struct BatchTimes {
     next_offset: i64,
-    /// Offsets in ascending order, each with the timestamp for all positions up to it.
+    /// Pairs of an offset and a timestamp, in ascending order of offset. The timestamp applies to
+    /// every consumer position after the previous pair's offset, up to this pair's.
     times: Vec<(i64, i64)>,
 }
 

@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a measurement waits for other brokers. It waits twice, which keeps a scrape well below
-/// Prometheus' default timeout of 10 s.
+/// How long a consumer lag measurement waits for other brokers to respond. A measurement waits at
+/// most twice, so a scrape stays well below Prometheus' default timeout of 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a leader reads its logs for one request. Records that it has not found by then are
@@ -32,15 +32,15 @@ const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The ListOffsets timestamp that requests the latest offset.
 const LATEST: i64 = -1;
 
-/// Positions of groups in ascending order, by partition.
+/// For each partition, the offsets that consumer groups have reached in it, in ascending order.
 pub(super) type Offsets = BTreeMap<TopicPartition, Vec<i64>>;
 
-/// A leader's report on one partition.
+/// A partition leader's response to a consumer lag query for one partition.
 #[derive(Debug, Default)]
 pub(super) struct PartitionEnd {
     /// The high watermark.
     pub(super) end: i64,
-    /// The first unread record at each position.
+    /// The first unread record at each queried group offset.
     pub(super) first: BTreeMap<i64, FirstUnread>,
 }
 
@@ -70,7 +70,9 @@ impl Leaders {
         clock.sleep_until(clock.monotonic() + RESPONSE_TIMEOUT)
     }
 
-    /// Leaves out the partitions that have no leader, or whose leader does not respond in time.
+    /// Asks each partition's leader for its high watermark and for the first unread record at each
+    /// of the given offsets. Omits the partitions that have no leader, or whose leader does not
+    /// respond in time.
     pub(super) async fn ask(&self, offsets: Offsets) -> BTreeMap<TopicPartition, PartitionEnd> {
         let image = self.node_context.image();
         let mut by_leader: BTreeMap<BrokerId, Vec<UnreadQuery>> = BTreeMap::new();

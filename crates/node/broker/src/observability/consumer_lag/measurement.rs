@@ -13,7 +13,7 @@ const RECENT_COMMIT_MS: i64 = 300_000;
 /// The lag of all groups that this node coordinates.
 #[derive(Debug)]
 pub(super) struct Measurement {
-    /// Sorted by group ID.
+    /// The lag of each group, sorted by group id.
     pub(super) groups: Vec<GroupLag>,
     /// The high watermark of each partition that a group has a position in.
     pub(super) ends: BTreeMap<TopicPartition, Option<i64>>,
@@ -39,7 +39,7 @@ pub(super) struct TopicLag {
     pub(super) partition_count: usize,
     pub(super) is_subscribed: bool,
     pub(super) last_commit_ms: Option<i64>,
-    /// The partitions in which the group has a position.
+    /// The partitions in which the group has a committed offset or a share group start offset.
     pub(super) partitions: Vec<PartitionLag>,
 }
 
@@ -58,7 +58,8 @@ pub(super) struct PartitionLag {
 pub(super) struct Position {
     /// The committed offset, or a share group's start offset.
     pub(super) offset: i64,
-    /// The number of later records whose delivery to a share group is complete.
+    /// The number of records after this position that the share group has already finished with,
+    /// and that therefore do not count as lag.
     pub(super) completed: i64,
 }
 
@@ -77,8 +78,9 @@ impl Measurement {
         Self { groups, ends, is_complete, at, wall_ms }
     }
 
-    /// Computes the lag in offsets from `ends`. Returns, for each partition, the distinct positions
-    /// of the groups that lag, in ascending order.
+    /// Computes each group's lag in offsets, by subtracting its positions from the high watermarks
+    /// in `self.ends`. Returns, for each partition, the distinct positions of the groups that lag,
+    /// in ascending order.
     pub(super) fn subtract_positions(&mut self) -> BTreeMap<TopicPartition, Vec<i64>> {
         let mut unread: BTreeMap<TopicPartition, Vec<i64>> = BTreeMap::new();
         for topic in self.groups.iter_mut().flat_map(|group| &mut group.topics) {
@@ -101,7 +103,8 @@ impl Measurement {
         unread
     }
 
-    /// Computes the lag in time. `first` looks up the first unread record at a position.
+    /// Computes each group's lag in time. The callback `first` looks up the first unread record at
+    /// a group's offset in a partition.
     pub(super) fn set_ages(&mut self, first: impl Fn(&TopicPartition, i64) -> FirstUnread) {
         for topic in self.groups.iter_mut().flat_map(|group| &mut group.topics) {
             for partition in &mut topic.partitions {
@@ -149,8 +152,9 @@ impl TopicLag {
 
 #[cfg(test)]
 impl Measurement {
-    /// Measures groups with one member that consume the topic `t`, at `at_s` seconds. Each group
-    /// has one offset per entry of `ends`, and the record at offset N was written at N seconds.
+    /// Builds a test measurement taken at `at_s` seconds. Each of `groups` has one member, consumes
+    /// topic `t` and has one committed offset per partition. `ends` holds the partitions' high
+    /// watermarks. The record at offset N was written at N seconds.
     pub(super) fn example(at_s: u32, ends: &[Option<i64>], groups: &[(&str, &[i64])]) -> Self {
         let group = |(id, offsets): &(&str, &[i64])| {
             let partitions = (0..).zip(*offsets).map(|(index, offset)| PartitionLag {

@@ -1,4 +1,5 @@
-//! Summarizes a measurement for health checks, and derives each group's trend from an earlier one.
+//! Summarizes a consumer lag measurement for health checks, and derives each group's lag trend by
+//! comparing it with an earlier measurement.
 
 use super::measurement::{GroupLag, Measurement, PartitionLag, TopicLag};
 use keld_diagnostics::{GroupBacklog, LagReport, LagTotals, LagTrend};
@@ -8,17 +9,20 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The minimum time between the two measurements of a trend. Lag rises and falls with every commit,
-/// which consumers send every 5 s by default.
+/// The minimum time between the two measurements from which a consumer lag trend is derived.
+/// Shorter intervals are noisy, because lag rises and falls with every offset commit, by default
+/// every 5 s.
 const TREND_INTERVAL_MIN: Duration = Duration::from_secs(30);
 
-/// The maximum number of groups in a report.
+/// The maximum number of groups in a consumer lag report for health checks.
 const REPORTED_MAX: usize = 200;
 
-/// Longer group IDs are cut in a report, so that its lines fit in the protocol's strings.
+/// The maximum length of a group id in a consumer lag report. Longer ids are truncated, so that
+/// each report line fits in a Kafka protocol string.
 const GROUP_ID_CHARS_MAX: usize = 1_024;
 
-/// The last two measurements that were at least [`TREND_INTERVAL_MIN`] apart, newest first.
+/// The last two consumer lag measurements that were at least [`TREND_INTERVAL_MIN`] apart, newest
+/// first. Lag trends are computed against them.
 #[derive(Debug, Default)]
 pub(super) struct Baselines(Vec<Baseline>);
 
@@ -26,7 +30,7 @@ pub(super) struct Baselines(Vec<Baseline>);
 struct Baseline {
     at: Monotonic,
     ends: BTreeMap<TopicPartition, Option<i64>>,
-    /// The groups whose lag was known.
+    /// The progress of each group whose lag was known in this earlier measurement.
     groups: BTreeMap<GroupId, Progress>,
 }
 
@@ -96,8 +100,9 @@ impl Baseline {
     }
 }
 
-/// The partitions of the topics that the group consumes, or of all its topics if it has stopped. A
-/// group that has moved on to other topics keeps its old offsets for days.
+/// The partitions that count towards a group's lag: those of the topics that it currently consumes,
+/// or of all its topics if the group has stopped. Other topics are excluded because a group keeps
+/// its old offsets for days after it stops consuming them.
 fn consumed(group: &GroupLag, wall_ms: i64) -> impl Iterator<Item = (&TopicLag, &PartitionLag)> {
     let is_running = group.topics.iter().any(|topic| topic.is_active(wall_ms)) || group.members > 0;
     let topics = group.topics.iter().filter(move |topic| !is_running || topic.is_active(wall_ms));
@@ -114,7 +119,8 @@ fn progress(group: &GroupLag, wall_ms: i64) -> Option<Progress> {
     })
 }
 
-/// Returns `None` if the group is not known to have a record to read.
+/// Summarizes a group's consumer lag for health checks. Returns `None` if the group has no known
+/// unread records.
 fn backlog(group: &GroupLag, wall_ms: i64, baseline: Option<&Baseline>) -> Option<GroupBacklog> {
     let lagging = consumed(group, wall_ms).filter(|(_, it)| it.records > Some(0));
     let unread = lagging.filter(|(_, partition)| partition.age_ms != Some(0));

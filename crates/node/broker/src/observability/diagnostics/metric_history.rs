@@ -109,7 +109,8 @@ impl Diagnostics {
         }
     }
 
-    /// A group whose lag is unknown keeps its last value.
+    /// Records each group's total consumer lag in the metric history. A group whose lag is unknown
+    /// keeps its last value.
     async fn sample_groups(&self) {
         let lags = self.parts.lag.totals().await;
         let (minute, mut days) = (self.minute(), locked(&self.days));

@@ -38,7 +38,8 @@ impl World {
         self.node.node_context.image().acls.values().filter_map(Acl::from_record).collect()
     }
 
-    /// Commits an offset of the topic `own` for the group `own`.
+    /// Creates a group that exists only in this cluster: commits an offset for the group named
+    /// `own` on a new topic that is also named `own`.
     fn begin_local_group(&self) {
         use wire::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
         self.create("own", 1, &[]);

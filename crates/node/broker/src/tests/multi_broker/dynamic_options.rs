@@ -22,10 +22,12 @@ use std::path::Path;
 /// A self-signed certificate and its key. Every broker has it as `/a.pem` and `/b.pem`.
 const PEM: &str = include_str!("node.pem");
 
-/// Changes as `name=value` pairs separated by `|`, and text that must appear only after them.
+/// A test case for a dynamic option: config changes as `name=value` pairs separated by `|`, and
+/// text that must appear in the node's applied settings only after those changes.
 type Check = (&'static str, &'static str);
 
-/// Checks of topic options. Each also runs for the broker options that provide their defaults.
+/// Test cases for dynamic topic configs. Each also runs for the broker options that provide the
+/// config's default.
 #[rustfmt::skip]
 const TOPIC: &[Check] = &[
     ("cleanup.policy=compact", "delete: false, compact: true"),
@@ -68,7 +70,8 @@ const TOPIC: &[Check] = &[
     ("keld.mirror.epoch=29", "mirror epoch: Some(29)"),
 ];
 
-/// Checks of group options. Each also runs for a dynamic broker option that provides its default.
+/// Test cases for dynamic group configs. Each also runs for the dynamic broker option that provides
+/// its default, if there is one.
 #[rustfmt::skip]
 const GROUP: &[Check] = &[
     ("consumer.assignment.interval.ms=31", "assignment_interval_ms: 31"),
@@ -98,7 +101,7 @@ const GROUP: &[Check] = &[
     ("streams.task.offset.interval.ms=60045", "task_offset_interval_ms: 60045"),
 ];
 
-/// Checks of broker options. `{pem}` is a certificate with its key.
+/// Test cases for dynamic broker options. `{pem}` stands for a certificate with its key.
 #[rustfmt::skip]
 const BROKER: &[Check] = &[
     ("log.cleaner.backoff.ms=3600000", "backoff_ms: 3600000"),
@@ -144,7 +147,8 @@ const BROKER: &[Check] = &[
         |listener.name.inner.ssl.keystore.certificate.chain={pem}", "certificates: Some([hidden]), key: Some("),
 ];
 
-/// Checks of broker options that their users read from the node's configuration each time.
+/// Test cases for the dynamic broker options that are read from the node's configuration on every
+/// use.
 #[rustfmt::skip]
 const READ_ON_USE: &[Check] = &[
     ("errors.deadletterqueue.auto.create.topics.enable=true", "dead_letters_auto_create: true"),
@@ -166,7 +170,7 @@ const READ_ON_USE: &[Check] = &[
     ("unclean.leader.election.enable=true", "unclean_leader_election_enable: true"),
 ];
 
-/// Checks of topic options that tiered storage resolves for each round of its work.
+/// Test cases for the topic configs that tiered storage reads anew for each round of its work.
 #[rustfmt::skip]
 const TIERED_TOPIC: &[Check] = &[
     ("remote.storage.enable=true", "tiered: true"),
@@ -179,7 +183,7 @@ const TIERED_TOPIC: &[Check] = &[
     ("remote.log.copy.disable=true|local.retention.ms=-2|local.retention.bytes=-2", "copy_disabled: true"),
 ];
 
-/// Checks of broker options that tiered storage reads each time.
+/// Test cases for the dynamic broker options that tiered storage reads on every use.
 #[rustfmt::skip]
 const TIERED_BROKER: &[Check] = &[
     ("follower.fetch.last.tiered.offset.enable=false", "follower_starts_at_pending_upload: false"),
@@ -220,7 +224,8 @@ const LINK: &[Check] = &[
     ("topics.exclude=d", r#"topics_exclude: ["d"]"#),
 ];
 
-/// Broker options that Kafka marks as dynamic and Keld refuses to change, with the error.
+/// Broker options that Kafka marks as dynamic but that Keld refuses to change, each with the
+/// expected error message.
 #[rustfmt::skip]
 const REFUSED: &[Check] = &[
     ("config.providers=env", "only in server.properties"),
@@ -228,7 +233,8 @@ const REFUSED: &[Check] = &[
     ("listener.security.protocol.map=PLAINTEXT:SSL,INNER:SASL_SSL,CONTROLLER:PLAINTEXT", "cannot be changed at run time"),
 ];
 
-/// Options that are read from the cluster metadata each time, with a test that sets them.
+/// Dynamic options that are read from the cluster metadata on every use and so have no check here.
+/// Each entry names the file of the test that covers it.
 #[rustfmt::skip]
 const TESTED_ELSEWHERE: &[(Scope, &str, &str)] = &[
     (Scope::Topic, "errors.deadletterqueue.group.enable", "src/tests/shares/dead_letters.rs"),

@@ -100,7 +100,8 @@ impl Mirror {
         }
     }
 
-    /// Checks the mirrored batches and the reported lag.
+    /// Checks the mirror cluster's batches against the source cluster's committed ones, and checks
+    /// the lag that the cluster link reports.
     pub(super) fn look(
         &mut self,
         oracle: &Oracle,

@@ -56,7 +56,8 @@ impl Tiered {
         matches!(self.replica().role(), Role::Leader(leadership) if leadership.isr.len() == 2)
     }
 
-    /// Waits until `follower` is in sync, and returns its log start and local start.
+    /// Waits until `follower` is in sync, and returns its log start offset and its local log start
+    /// offset.
     fn starts_of(&self, follower: &Node) -> (i64, i64) {
         self.wait("the follower is in sync", || self.is_follower_in_sync());
         let replica = follower.partitions.partition("t", PartitionIndex::new(0)).unwrap();

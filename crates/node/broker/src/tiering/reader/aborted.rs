@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 impl RemoteReader {
-    /// The aborted transactions that overlap `offsets`, which lie in `span`.
+    /// The aborted transactions that overlap `offsets`, a range within the remote segment `span`.
     pub(super) fn aborted(
         &self,
         partition: &Partition,

@@ -1,5 +1,5 @@
-//! Builds the state with which an empty log continues after the remote records: the leader epochs and
-//! the producer snapshot.
+//! Builds the leader epochs and the producer snapshot that an empty local log needs in order to
+//! start right after the records in remote storage.
 //!
 //! At a segment's end both are in its indexes. Inside a segment, as after a restore to a point in
 //! time, the producer state is replayed from the end of an earlier segment.
@@ -16,10 +16,12 @@ use keld_tiering::{Lineage, ObjectKind, RemoteSegment, SegmentIndex};
 use keld_types::Offset;
 use std::time::Duration;
 
-/// The time limit for the replay of one chunk, including its download.
+/// The time limit for downloading one chunk of a remote segment and replaying its batches to
+/// rebuild the producer state.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The end of a segment: the offset, and the state of the log there.
+/// The end offset of a remote segment, with the leader epochs and the producer snapshot at that
+/// offset.
 struct SegmentEnd {
     offset: Offset,
     leader_epochs: Bytes,
@@ -48,8 +50,9 @@ impl RemoteStates for RemoteReader {
 }
 
 impl RemoteReader {
-    /// The state of a log that starts at `log_start` and whose remote records end before `end`.
-    /// `segment` contains the offset before `end`. The earlier segments must be in the metadata.
+    /// Builds the leader epochs and producer state at offset `end`, for a log that starts at
+    /// `log_start` and has the records below `end` in remote storage. `segment` must contain offset
+    /// `end - 1`, and the earlier segments must be in the segment metadata.
     pub(crate) async fn state_at(
         &self,
         partition: &Partition,
@@ -97,7 +100,8 @@ impl RemoteReader {
         })
     }
 
-    /// Applies the batches of one chunk from `offset` on, and returns the offset after them.
+    /// Applies the batches of one chunk of a remote segment, from `offset` on, to the producer
+    /// state in `replay`. Returns the offset after them.
     fn replay_chunk(
         &self,
         partition: &Partition,

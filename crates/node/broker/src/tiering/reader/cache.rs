@@ -8,7 +8,7 @@ use super::chunk::Chunk;
 use super::download::{Downloader, Span, cache_directories, has_space};
 use super::error::{Blocked, ReadFault, Wakeup};
 use super::layout::Layout;
-use super::slots::{Capacity, Slot, SlotState, Slots};
+use super::lru_map::{Capacity, Slot, SlotState, Slots};
 use crate::common::node_context::NodeContext;
 use crate::tiering::storage::RemoteStorage;
 use futures_util::FutureExt;
@@ -21,26 +21,28 @@ use tokio::sync::{Semaphore, oneshot};
 
 /// How long a downloaded entry is protected from eviction before its first read.
 const UNREAD_PROTECTION: Duration = Duration::from_secs(10);
-/// How long an entry is protected after a read that did not reach its end.
+/// How long a cached chunk is protected from eviction after a read that did not reach its end.
 const READ_PROTECTION: Duration = Duration::from_secs(2);
-/// The backoff of a reader for whose download there is no room.
+/// How long a remote read waits before retrying when the download queue or the cache is full.
 const ROOM_BACKOFF: Duration = Duration::from_millis(20);
-/// The backoff after a failed request.
+/// How long a download is not retried after a failed object store request.
 const STORE_BACKOFF: Duration = Duration::from_millis(200);
-/// The backoff after an object was found missing or damaged.
+/// How long a download is not retried after its object was found missing or damaged.
 const OBJECT_BACKOFF: Duration = Duration::from_secs(1);
-/// The interval between checks for idle entries and for a disk that is filling up.
+/// How often the remote read cache evicts idle entries and checks whether its disk is nearly full.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// How long an unused entry stays cached.
+/// How long an unused entry stays in the remote read cache.
 const IDLE_MAX: Duration = Duration::from_secs(15 * 60);
-/// The memory limit of the layouts in bytes.
+/// The memory limit in bytes for cached segment layouts, which say how each remote segment is
+/// divided into chunks.
 const LAYOUT_BYTES_MAX: u64 = 8 << 20;
 /// The limit in bytes of the chunks that are kept in memory for lack of disk space.
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
-/// The maximum number of layouts, and of chunks. Each chunk holds a file descriptor.
+/// The maximum number of segment layouts in the remote read cache, and separately the maximum
+/// number of chunks. Each chunk holds a file descriptor.
 const ENTRIES_MAX: usize = 4096;
 
-/// The counters of the chunk cache.
+/// The hit, miss and size counters of the cache of remote segment chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CacheStats {
     /// The reads that found their chunk cached.
@@ -54,14 +56,14 @@ pub(crate) struct CacheStats {
 /// A segment's ID and a chunk's byte range in it.
 type ChunkKey = (Uuid, u64, u64);
 
-/// Whether a reader needs a download now.
+/// Whether a download from remote storage is for a waiting reader or for read-ahead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Urgency {
     Demand,
     ReadAhead,
 }
 
-/// A broker's cache of remote data.
+/// A broker's cache of data downloaded from remote storage.
 #[derive(Debug)]
 pub(super) struct RemoteCache {
     pub(super) downloader: Downloader,
@@ -74,7 +76,7 @@ pub(super) struct RemoteCache {
 struct State {
     layouts: Slots<Uuid, Layout>,
     chunks: Slots<ChunkKey, Chunk>,
-    /// The number of permits that exist, in use or not.
+    /// The total number of permits in the download semaphore, in use or not.
     permit_count: usize,
     hits: u64,
     misses: u64,
@@ -129,7 +131,8 @@ impl RemoteCache {
         self.get_layout(span, Urgency::Demand)
     }
 
-    /// Like [`Self::layout`], but leaves room for the downloads that readers wait for.
+    /// Like [`Self::layout`], but for read-ahead: starts a download only if that leaves capacity
+    /// for the readers that are waiting for data.
     pub(super) fn prefetch_layout(self: &Arc<Self>, span: &Span) -> Option<Arc<Layout>> {
         self.get_layout(span, Urgency::ReadAhead).ok()
     }
@@ -144,8 +147,8 @@ impl RemoteCache {
         self.get_chunk(span, layout, index, Urgency::Demand)
     }
 
-    /// Starts the download of chunk `index` if there is room to spare. Returns whether the chunk is
-    /// cached or on its way.
+    /// Starts a read-ahead download of chunk `index` of a remote segment, if there is spare
+    /// download capacity. Returns whether the chunk is cached or being downloaded.
     pub(super) fn prefetch_chunk(
         self: &Arc<Self>,
         span: &Span,
@@ -157,7 +160,8 @@ impl RemoteCache {
             || self.state().chunks.entries.contains_key(&key)
     }
 
-    /// Counts a read of chunk `index`. A chunk that was read to its end may be evicted at once.
+    /// Records a read of the cached chunk `index` of a remote segment. A chunk that was read to its
+    /// end may be evicted at once.
     pub(super) fn note_read(&self, span: &Span, layout: &Layout, index: usize, is_at_end: bool) {
         let (now, mut state) = (self.now(), self.state());
         let Some(slot) = state.chunks.entries.get_mut(&chunk_key(span, layout, index)) else {
@@ -170,14 +174,16 @@ impl RemoteCache {
         }
     }
 
-    /// Allows the eviction of chunk `index`, which the reader has passed.
+    /// Allows chunk `index` of a remote segment to be evicted from the cache, because the reader
+    /// has moved past it.
     pub(super) fn release(&self, span: &Span, layout: &Layout, index: usize) {
         if let Some(slot) = self.state().chunks.entries.get_mut(&chunk_key(span, layout, index)) {
             slot.protected_until = Duration::ZERO;
         }
     }
 
-    /// Drops chunk `index`, whose file cannot be read.
+    /// Removes chunk `index` of a remote segment from the cache, because its cache file cannot be
+    /// read.
     pub(super) fn discard(&self, span: &Span, layout: &Layout, index: usize) {
         let (key, mut state) = (chunk_key(span, layout, index), self.state());
         let entries = &mut state.chunks.entries;
@@ -186,7 +192,8 @@ impl RemoteCache {
         }
     }
 
-    /// The result for a reader of an existing entry. `None` if a download must begin.
+    /// Converts a cache entry to the result for its reader: the cached value, or the reason to
+    /// wait. `None` if a download must be started.
     fn look_up<T>(
         &self,
         slot: Option<&mut Slot<T>>,
@@ -205,8 +212,8 @@ impl RemoteCache {
         }
     }
 
-    /// Whether another download may be queued. Read-ahead never queues, and leaves a fifth of the
-    /// permits to readers that wait.
+    /// Whether another download from remote storage may be queued. A read-ahead download never
+    /// queues, and leaves a fifth of the download permits to readers that are waiting for data.
     fn may_start(&self, state: &mut State, urgency: Urgency) -> bool {
         let count = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
         let wanted = count(self.option(|it| it.reader_threads)).clamp(1, Semaphore::MAX_PERMITS);
@@ -358,8 +365,8 @@ impl RemoteCache {
         wakeup.map(drop).boxed().shared()
     }
 
-    /// Drops idle entries, and all that can go while the disk is short of space. Runs until the cache
-    /// is empty.
+    /// Periodically evicts idle entries from the remote read cache, and every evictable chunk while
+    /// the disk is short of space. Runs until the cache is empty.
     async fn sweep(self: Arc<Self>) {
         loop {
             tokio::select! {
@@ -375,7 +382,8 @@ impl RemoteCache {
         }
     }
 
-    /// Returns whether entries are left. Blocks.
+    /// Evicts the idle entries of the remote read cache, and all unprotected chunks if the disk is
+    /// nearly full. Returns whether any entries remain. Blocks.
     fn sweep_once(&self) -> bool {
         let dirs = cache_directories(self.node_context());
         let is_short = dirs.first().is_some_and(|dir| !has_space(self.node_context(), dir, 0));

@@ -11,17 +11,18 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A new [`Group`] begins with the first batch that starts at least this many bytes after the last.
+/// The minimum distance in bytes between the starts of two [`Group`]s of batches in a chunk. The
+/// first batch that starts at least this far into a group begins the next one.
 const GROUP_BYTES: usize = 4 << 10;
 
-/// Where a chunk's bytes are kept.
+/// Where the bytes of a cached chunk of a remote segment are kept.
 #[derive(Debug)]
 pub(super) enum ChunkData {
     /// A file of the cache.
     File(Arc<dyn File>),
     /// The object itself, in a local directory, and the chunk's position in it.
     InPlace(Arc<dyn File>, u64),
-    /// The disk is short of space or has failed.
+    /// The chunk is kept in memory, because the disk is short of space or has failed.
     Memory(Bytes),
 }
 
@@ -32,12 +33,13 @@ pub(super) struct BatchTable {
     offsets: Range<Offset>,
     length: usize,
     has_transactions: bool,
-    /// Whether the offsets and leader epochs, which no checksum covers, are exactly what the index
-    /// and the metadata predict. They need not be after compaction or in a legacy format.
+    /// Whether the batches' offsets and leader epochs, which no checksum covers, match the
+    /// segment's offset index and metadata exactly. They can differ in an undamaged segment after
+    /// compaction or in a legacy record format.
     pub(super) is_as_predicted: bool,
 }
 
-/// Consecutive batches.
+/// A run of consecutive batches in a chunk, which is one entry of the chunk's sparse index.
 #[derive(Clone, Copy, Debug)]
 struct Group {
     position: usize,
@@ -45,7 +47,7 @@ struct Group {
     max_timestamp: i64,
 }
 
-/// A cached chunk.
+/// A chunk of a remote segment in the read cache: a verified run of whole batches.
 #[derive(Debug)]
 pub(super) struct Chunk {
     table: BatchTable,
@@ -63,7 +65,7 @@ pub(super) enum ChunkError {
 }
 
 impl BatchTable {
-    /// The table of a chunk of which nothing is verified yet.
+    /// Creates a batch table for a chunk in which no batch has been verified yet.
     pub(super) fn empty() -> Self {
         Self {
             groups: Vec::new(),
@@ -79,9 +81,10 @@ impl BatchTable {
         self.length
     }
 
-    /// Verifies the checksums and offsets of the batches in `bytes`, which continue chunk `index` of
-    /// `layout`. The last batch may be incomplete unless the chunk ends with it, and is then not
-    /// added. The error gives the position in the segment.
+    /// Verifies the checksums and offsets of the batches in `bytes`, the next bytes of chunk
+    /// `index` of `layout`, and adds the batches to this table. An incomplete last batch is left
+    /// out, and is an error only at the end of the chunk. An error gives the byte position in the
+    /// segment.
     pub(super) fn extend(
         &mut self,
         bytes: &[u8],

@@ -32,12 +32,13 @@ const CHUNK_BYTES_MAX: u64 = 256 << 20;
 /// How a server and a directory reject a range that starts after the end of an object.
 const PAST_END: [&str; 2] = ["HTTP 416", "Wanted range starting at"];
 
-/// The part of a finished remote segment that belongs to a replica's history.
+/// The part of a fully uploaded remote segment that matches a replica's leader epoch history.
 #[derive(Clone, Debug)]
 pub(super) struct Span {
     pub(super) partition: RemotePartition,
     pub(super) segment: RemoteSegment,
-    /// The offset at which the segment ends or leaves that history, exclusive.
+    /// The offset, exclusive, at which the remote segment ends or diverges from the replica's
+    /// leader epoch history.
     pub(super) end: Offset,
 }
 
@@ -64,9 +65,11 @@ impl Span {
 pub(super) struct Downloader {
     pub(super) node_context: Arc<NodeContext>,
     storage: Arc<RemoteStorage>,
-    /// For each segment whose `.log` object is reported as faulty, a byte of the chunk that failed.
+    /// For each segment whose `.log` object is reported as faulty, a byte position within the chunk
+    /// that could not be read.
     failed_chunks: Mutex<BTreeMap<Uuid, u64>>,
-    /// The store's directory if its objects are read in place, once that has been checked.
+    /// The object store's local directory, if chunks can be read directly from its files instead of
+    /// being cached. Set once that has been checked.
     in_place: Arc<OnceLock<Option<PathBuf>>>,
     fault_log: LogRateLimiter,
 }
@@ -283,7 +286,7 @@ impl Downloader {
         self.node_context.env.block("verify a chunk", open).await?
     }
 
-    /// Reports a missing or damaged object to health. Returns whether `fault` is one.
+    /// If `fault` is a missing or damaged object, reports it for health checks and returns `true`.
     async fn report(&self, span: &Span, fault: &ReadFault) -> bool {
         let (kind, key) = match fault {
             ReadFault::Missing { key } => (FaultKind::ObjectMissing, key),
@@ -316,21 +319,22 @@ impl Downloader {
         true
     }
 
-    /// Tells health that an object of `span` can be read again.
+    /// Clears the reported read fault for one object of the remote segment `span`, because it can
+    /// be read again.
     fn clear(&self, span: &Span, kind: ObjectKind) {
         self.storage.clear_read_fault(span.partition.id, &span.key(kind));
     }
 }
 
-/// The directories that can hold the cache, in order of preference.
+/// The directories that can hold the disk cache of remote segment chunks, in order of preference.
 pub(super) fn cache_directories(node_context: &NodeContext) -> Vec<PathBuf> {
     let config = node_context.config();
     let own = config.tiering.as_ref().and_then(|options| options.cache_dir.clone());
     own.map_or_else(|| config.log_dirs.clone(), |dir| vec![dir])
 }
 
-/// Whether `bytes` more fit into `dir` with twice the reserve left, so that the cache is never the
-/// reason why appends are rejected. Blocks.
+/// Whether `dir` can take `bytes` more and still have twice the free space that the log reserves.
+/// The margin ensures that the cache never causes appends to be rejected. Blocks.
 pub(super) fn has_space(node_context: &NodeContext, dir: &Path, bytes: u64) -> bool {
     let reserve = u64::try_from(node_context.config().log.disk_free_min_bytes).unwrap_or(0);
     let space = node_context.env.disk.space(dir);

@@ -19,7 +19,7 @@ pub(crate) enum ReadFault {
     MetadataLoading,
     #[error("no remote segment is known to contain offset {offset}")]
     NoSegment { offset: Offset },
-    /// A request failed. The text names the object and the cause.
+    /// An object store request failed. The text names the object and the cause.
     #[error("cannot read from remote storage: {0}")]
     Store(String),
     #[error("remote storage did not respond in time")]
@@ -53,7 +53,7 @@ impl ReadFault {
     }
 }
 
-/// A read that must be repeated later.
+/// A remote read that has no result yet and must be repeated later.
 #[derive(Clone, Debug)]
 pub(crate) struct Deferred {
     pub(crate) wakeup: Wakeup,

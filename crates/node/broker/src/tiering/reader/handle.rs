@@ -21,7 +21,8 @@ use std::time::Duration;
 
 /// The backoff of a read whose segment metadata is still loading or incomplete.
 const METADATA_BACKOFF: Duration = Duration::from_millis(50);
-/// How long a caller that cannot retry by itself waits for segment metadata.
+/// How long a remote read waits for the segment metadata to load, if its caller cannot retry by
+/// itself.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker's reader of remote records.
@@ -31,7 +32,8 @@ pub(crate) struct RemoteReader {
     pub(super) storage: Arc<RemoteStorage>,
     pub(super) cache: Arc<RemoteCache>,
     cold_reads: Arc<ColdReads>,
-    /// The bytes served, for `remote.log.manager.fetch.max.bytes.per.second`.
+    /// The rate of bytes served from remote storage, which
+    /// `remote.log.manager.fetch.max.bytes.per.second` limits.
     pub(super) quota: Mutex<RateWindow>,
     pub(super) recent: Mutex<RecentReads>,
     gap_log: LogRateLimiter,
@@ -81,7 +83,8 @@ impl RemoteReader {
         self.node_context.env.clock.monotonic()
     }
 
-    /// The chunk of `span` with the first batch that ends at or above `offset`, and its index.
+    /// Returns the chunk of the remote segment `span` that holds the first batch ending at or above
+    /// `offset`, and the chunk's index.
     pub(super) fn chunk_with(
         &self,
         span: &Span,
@@ -111,7 +114,8 @@ impl RemoteReader {
         })
     }
 
-    /// The finished segment of `lineage` that contains `offset`.
+    /// Finds the fully uploaded remote segment that contains `offset` and belongs to the leader
+    /// epoch history `lineage`.
     pub(super) fn span(
         &self,
         partition: &Partition,
@@ -149,7 +153,8 @@ impl RemoteReader {
         Blocked::pending(self.cold_reads.warm(file, position, length).map(drop).boxed().shared())
     }
 
-    /// Converts the error of a local read that followed a [`RemoteView`].
+    /// Converts an error from the local log to the reason why a remote read is blocked. The local
+    /// read was based on an earlier [`RemoteView`], so its segment may have been deleted since.
     pub(super) fn local_error(&self, error: PartitionError) -> Blocked {
         match error {
             PartitionError::Log(LogError::Cold { spot, .. }) => self.warm(spot),

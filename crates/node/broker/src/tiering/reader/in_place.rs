@@ -1,6 +1,7 @@
-//! Serves chunks directly from a store that is a directory on a log directory's file system.
+//! Serves chunks of remote segments directly from the object store's files, if the store is a local
+//! directory on the same file system as a log directory.
 //!
-//! A copy in the cache would be no closer, and writing it is most of the cost of a cold read. Any
+//! A cached copy would be no faster to read, and writing it is most of the cost of a cold read. Any
 //! other directory may be a network mount, whose reads must not block a worker thread.
 
 use super::chunk::{BatchTable, Chunk, ChunkData};
@@ -27,8 +28,9 @@ pub(super) fn directory(node_context: &NodeContext) -> Option<PathBuf> {
     is_local.then(|| root.join(&options.store.prefix))
 }
 
-/// Verifies chunk `index` in the uncompressed `.log` object at `path`. Returns `None` on any fault,
-/// which an ordinary download then names. Blocks.
+/// Opens chunk `index` directly in the uncompressed `.log` object at the local `path`, and verifies
+/// it. Blocks. Returns `None` on any failure. The chunk is then downloaded as usual, which reports
+/// the error.
 pub(super) fn open(disk: &dyn Disk, path: &Path, layout: &Layout, index: usize) -> Option<Chunk> {
     let (file, range) = (disk.open(path, OpenMode::Read).ok()?, layout.range(index));
     let length = usize::try_from(range.end - range.start).ok()?;

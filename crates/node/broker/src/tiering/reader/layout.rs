@@ -13,7 +13,8 @@ use std::sync::OnceLock;
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) manifest: Manifest,
-    /// The segment as it was uploaded. A restored topic's metadata may end it earlier.
+    /// The segment's metadata as it was uploaded. A topic restored to a point in time may give the
+    /// segment a lower end offset.
     uploaded: RemoteSegment,
     chunks: Vec<ChunkStart>,
     /// The transactions whose abort marker is in the segment.
@@ -25,9 +26,10 @@ pub(super) struct Layout {
 #[derive(Debug)]
 struct ChunkStart {
     position: u64,
-    /// The offset in the index entry, normally the last one of the chunk's first batch.
+    /// The offset in the offset index entry at which this chunk of the remote segment starts. It is
+    /// normally the last offset of the chunk's first batch.
     indexed: Offset,
-    /// An upper bound of the timestamps in all earlier chunks.
+    /// An upper bound on the record timestamps in all earlier chunks of the segment.
     earlier_timestamps: i64,
     /// The offsets of the chunk's batches, once it has been downloaded.
     offsets: OnceLock<Range<Offset>>,
@@ -95,7 +97,8 @@ impl Layout {
         position(index).unwrap_or(size)..position(index + 1).unwrap_or(size)
     }
 
-    /// The base offset of the first chunk, or the offset that the index gives for a later one.
+    /// The offset at which the segment's offset index places chunk `index`. For the first chunk it
+    /// is the base offset.
     pub(super) fn indexed_offset(&self, index: usize) -> Offset {
         self.chunks.get(index).map_or(self.end(), |chunk| chunk.indexed)
     }
@@ -107,8 +110,8 @@ impl Layout {
         }
     }
 
-    /// The chunk that has the first batch ending at or above `offset`, as far as is known. Returns
-    /// `None` if the segment has no such batch.
+    /// The index of the chunk that should hold the first batch ending at or above `offset`, judging
+    /// by the offset index and the chunks verified so far. `None` if the segment has no such batch.
     pub(super) fn chunk_for(&self, offset: Offset) -> Option<usize> {
         let known = |index: usize| self.chunks.get(index).and_then(|chunk| chunk.offsets.get());
         let mut index = self.chunks.partition_point(|it| it.indexed <= offset).saturating_sub(1);

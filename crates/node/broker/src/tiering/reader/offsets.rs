@@ -26,7 +26,8 @@ pub(crate) enum TieredQuery {
 }
 
 impl TieredQuery {
-    /// The query that replaces `query` if remote records of `partition` can change its result.
+    /// Converts a ListOffsets `query` to one that also searches remote storage. Returns `None` if
+    /// the local log of `partition` is enough to answer it.
     pub(crate) fn covering(query: OffsetQuery, partition: &Partition) -> Option<Self> {
         let tiered = match query {
             OffsetQuery::Timestamp(timestamp) => Self::Timestamp(timestamp),
@@ -57,12 +58,14 @@ fn at(view: &RemoteView, offset: Offset) -> ListOffsetsResult {
 }
 
 impl RemoteReader {
-    /// How long a query waits for downloads (`remote.list.offsets.request.timeout.ms`).
+    /// How long a ListOffsets query waits for downloads from remote storage
+    /// (`remote.list.offsets.request.timeout.ms`).
     pub(crate) fn list_offsets_timeout(&self) -> Duration {
         Duration::from_millis(self.cache.option(|options| options.list_offsets_timeout_ms))
     }
 
-    /// Answers a query, and waits up to `timeout` for the downloads that it needs.
+    /// Answers a ListOffsets query that needs remote storage, and waits up to `timeout` for the
+    /// necessary downloads.
     pub(crate) async fn query_offset(
         &self,
         lookup: OffsetLookup<'_>,
@@ -192,8 +195,9 @@ impl RemoteReader {
         Ok(None)
     }
 
-    /// Finds the first record with the largest timestamp. `ceiling` excludes the segments whose
-    /// largest timestamp turned out to belong to a deleted or invisible record.
+    /// Finds the first record with the largest timestamp, in the local log or in remote storage. A
+    /// segment's largest timestamp can belong to a deleted or invisible record. `ceiling` is
+    /// lowered to exclude such segments from the rest of the search.
     fn max_timestamp(
         &self,
         lookup: &OffsetLookup<'_>,

@@ -1,7 +1,8 @@
-//! Downloads the chunks ahead of sequential readers, across segment boundaries.
+//! Read-ahead: downloads the next chunks of remote segments for sequential readers, across segment
+//! boundaries.
 //!
-//! A read counts as sequential if it continues an earlier one. A single look at a record therefore
-//! costs one chunk, and does not share its bandwidth with others.
+//! A read counts as sequential if it continues an earlier one. A one-off read therefore downloads
+//! only one chunk, and no read-ahead competes with it for bandwidth.
 
 use super::download::Span;
 use super::handle::{RemoteReader, lineage_of, locked, remote_partition};
@@ -9,11 +10,12 @@ use keld_replication::{Partition, RemoteView};
 use keld_tiering::SegmentIndex;
 use keld_types::Offset;
 
-/// The maximum number of chunks and segments that one read looks ahead.
+/// The maximum number of chunks and segments for which one remote read starts read-ahead downloads.
 const OBJECTS_MAX: usize = 16;
 
 impl RemoteReader {
-    /// Starts the downloads after a read at `offset`, which was served up to `next` or not at all.
+    /// Starts read-ahead downloads after a remote read at `offset`. `next` is the offset after the
+    /// records that the read returned, or `None` if it was not served.
     pub(super) fn read_ahead(
         &self,
         partition: &Partition,

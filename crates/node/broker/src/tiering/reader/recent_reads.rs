@@ -3,7 +3,7 @@
 use keld_types::{Offset, TopicIdPartition};
 use std::collections::VecDeque;
 
-/// The number of served reads that are remembered.
+/// The number of recent remote reads that are remembered in order to detect sequential readers.
 const RECENT_READS_MAX: usize = 512;
 
 /// The offset ranges that were last served from remote storage.
@@ -11,8 +11,8 @@ const RECENT_READS_MAX: usize = 512;
 pub(super) struct RecentReads(VecDeque<(TopicIdPartition, Offset, Offset)>);
 
 impl RecentReads {
-    /// Whether a read at `offset` continues an earlier one. Remembers this one if it was served up to
-    /// `next`.
+    /// Whether a remote read at `offset` continues an earlier one. `next` is the offset after the
+    /// records that this read returned, if any, and is remembered for later calls.
     pub(super) fn continues(
         &mut self,
         id: TopicIdPartition,

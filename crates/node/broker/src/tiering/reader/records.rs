@@ -49,7 +49,8 @@ impl RemoteReader {
         self.read_local(partition, &request, served_by)
     }
 
-    /// Reads from either tier, and waits up to `timeout` for the downloads.
+    /// Reads a partition from the local log or from remote storage, and waits up to `timeout` for
+    /// any downloads.
     pub(crate) async fn read_waiting(
         &self,
         partition: &Partition,
@@ -73,8 +74,8 @@ impl RemoteReader {
         read.map_err(|error| self.local_error(error))
     }
 
-    /// Reads from one chunk of `span`. Returns the batches and the offset after them, or `None` if
-    /// the span has no record at or above `offset`.
+    /// Reads from one chunk of the remote segment `span`. Returns the batches and the offset after
+    /// them, or `None` if the segment has no record at or above `offset`.
     fn read_span(
         &self,
         partition: &Partition,
@@ -112,7 +113,8 @@ impl RemoteReader {
     }
 }
 
-/// The result of a read by `view`'s reader that returned `data`.
+/// Builds a partition read result from `data`, which came from remote storage, and the partition
+/// offsets captured in `view`.
 pub(crate) fn read_of(view: &RemoteView, data: FetchData) -> Read {
     let (offsets, seen) = (view.offsets, view.seen);
     Read { offsets, seen, data: Some(data), diverging: None, throttled: Throttled::No }

@@ -148,8 +148,9 @@ impl ReplicaCopy {
         Ok(appended?.bytes)
     }
 
-    /// Copies the remaining records under the partition's lock and makes `copy` the replica's log,
-    /// leaving the old log in `copy`. Returns `false` if more than `rest_bytes_max` bytes remained.
+    /// Finishes a move between log directories. Under the partition's lock, appends the remaining
+    /// records to `copy` and swaps it with the replica's log, so that `copy` then holds the old
+    /// log. Returns `false` if more than `rest_bytes_max` bytes remained to be copied.
     pub(crate) fn exchange(
         &self,
         copy: &mut PartitionLog,

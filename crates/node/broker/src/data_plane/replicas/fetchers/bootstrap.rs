@@ -26,14 +26,16 @@ const LOCAL_START: i64 = -4;
 /// The ListOffsets timestamp of the first offset that is not uploaded.
 const PENDING_UPLOAD: i64 = -6;
 
-/// The maximum number of concurrent bootstraps of a broker.
+/// The maximum number of followers on one broker that bootstrap from remote storage concurrently.
 const CONCURRENCY: usize = 16;
 /// The timeout of a request to the leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit of a bootstrap that only saves copying.
+/// The time limit of an optional follower bootstrap from remote storage, one that only avoids
+/// fetching records that the leader still has.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The point in the leader's log at which a follower starts.
+/// The point in the leader's log at which a follower that bootstraps from remote storage starts its
+/// own log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BootstrapTarget {
     /// The leader's log start offset.
@@ -42,14 +44,16 @@ pub(crate) struct BootstrapTarget {
     pub(crate) offset: Offset,
     /// The leader epoch of the record before `offset`.
     pub(crate) epoch: LeaderEpoch,
-    /// The offset at which `epoch` ends in the leader's log.
+    /// The end offset, in the leader's log, of the leader epoch in the field `epoch`.
     pub(crate) epoch_end: Offset,
 }
 
-/// Remote storage, as far as followers need it.
+/// The interface through which a bootstrapping follower downloads its initial log state from remote
+/// storage.
 #[async_trait::async_trait]
 pub(crate) trait RemoteStates: Debug + Send + Sync {
-    /// Downloads the state with which a log of the leader's history continues at or after `target`.
+    /// Downloads the leader epochs and producer state that a follower needs to start its log at or
+    /// after `target`, consistent with the leader's log.
     async fn state_for(
         &self,
         partition: &Partition,
@@ -57,12 +61,13 @@ pub(crate) trait RemoteStates: Debug + Send + Sync {
     ) -> Result<RemoteState, Box<dyn Error + Send + Sync>>;
 }
 
-/// Why a follower bootstraps.
+/// The reason why a follower bootstraps its log from remote storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum BootstrapReason {
     /// The leader has the follower's next record only in remote storage.
     Moved,
-    /// The follower is empty, and could also copy the leader's log.
+    /// The follower's log is empty. The bootstrap is optional, because the follower could also
+    /// fetch the records from the leader.
     Empty,
 }
 
@@ -80,7 +85,8 @@ enum BootstrapError {
     Partition(#[from] PartitionError),
 }
 
-/// Runs the bootstraps of a broker's followers.
+/// Bootstraps this broker's followers from remote storage, so that they need not copy the records
+/// that are already uploaded.
 #[derive(Debug)]
 pub(super) struct Bootstraps {
     node_context: Arc<NodeContext>,
@@ -88,7 +94,7 @@ pub(super) struct Bootstraps {
     permits: Semaphore,
 }
 
-/// One follower and its leader.
+/// A follower that is bootstrapping from remote storage, and its connection to the leader.
 pub(super) struct Follower {
     pub(super) partition: Arc<Partition>,
     pub(super) position: FollowerPosition,
@@ -106,7 +112,8 @@ impl Bootstraps {
         config.tiering.as_ref().is_some_and(|options| options.follower_starts_at_pending_upload)
     }
 
-    /// Bootstraps `follower`, and returns whether its log has moved.
+    /// Bootstraps `follower` from remote storage, and returns whether its log was restarted at a
+    /// new offset.
     pub(super) async fn run(&self, follower: &Follower, reason: BootstrapReason) -> bool {
         let clock = &self.node_context.env.clock;
         let timeout = clock.sleep_until(clock.monotonic() + OPTIONAL_TIMEOUT);
@@ -137,8 +144,8 @@ impl Bootstraps {
         false
     }
 
-    /// Restarts the follower at the leader's offset for the ListOffsets `timestamp`. Returns `false`
-    /// if that would skip nothing.
+    /// Asks the leader for the offset of the special ListOffsets `timestamp`, and restarts the
+    /// follower's log at that offset. Returns `false` if that would skip no records.
     async fn start_at(&self, follower: &Follower, timestamp: i64) -> Result<bool, BootstrapError> {
         let local = self.node_context.config().node_id;
         let (offset, epoch) = follower.list_offset(local, timestamp).await?;
@@ -187,8 +194,8 @@ impl Follower {
         }
     }
 
-    /// The leader epoch of the record before `offset`, and its end. `newest` is that epoch or a later
-    /// one.
+    /// Asks the leader for the leader epoch of the record before `offset`, and for that epoch's end
+    /// offset. The search goes backwards from `newest`, which must be that epoch or a later one.
     async fn epoch_before(
         &self,
         local: BrokerId,

@@ -153,7 +153,8 @@ struct Task {
     /// The partitions to examine for the next fetch request: those added, changed or removed since
     /// the last one, and those that are out of sync, backing off or waiting for a flush.
     unsettled: BTreeSet<Key>,
-    /// The partitions that were found to have lost their newest records.
+    /// The follower partitions whose logs were found to have lost their newest records, and must be
+    /// truncated.
     lost_tails: BTreeSet<Key>,
     tiered: TieredFollowers,
     interrupted_at: Monotonic,
@@ -603,7 +604,8 @@ impl Task {
         }
     }
 
-    /// Backs a follower off until it has bootstrapped from remote storage.
+    /// Starts bootstrapping a follower partition from remote storage, and stops fetching it until
+    /// that ends.
     fn bootstrap(
         &mut self,
         key: Key,

@@ -12,19 +12,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The backoff of a partition that is bootstrapping. The end of the bootstrap cuts it short.
+/// How long a partition is not fetched while it bootstraps from remote storage. Fetching resumes
+/// earlier when the bootstrap ends.
 const PARKED: Duration = Duration::from_secs(3600);
 
-/// A fetcher's bootstraps.
+/// Tracks the follower partitions of one replica fetcher that are bootstrapping from remote
+/// storage.
 pub(super) struct TieredFollowers {
     node_context: Arc<NodeContext>,
     /// `None` if tiered storage is off.
     bootstraps: Option<Arc<Bootstraps>>,
     /// The leader epoch in which each running bootstrap began.
     running: BTreeMap<Key, LeaderEpoch>,
-    /// The partitions that have had their one attempt to skip the uploaded records.
+    /// The follower partitions that have already tried to skip the records in remote storage
+    /// instead of fetching them. Each gets one attempt.
     attempted: BTreeSet<Key>,
-    /// The connection for bootstraps. That of the fetches is busy with long polls.
+    /// The connection to the leader for bootstraps from remote storage. It is separate because the
+    /// fetcher's own connection is busy with long polls.
     leader: Option<Peer>,
 }
 
@@ -34,7 +38,8 @@ impl TieredFollowers {
         Self { node_context, bootstraps, running, attempted, leader: None }
     }
 
-    /// The end of a partition's backoff, if it is bootstrapping in `epoch`.
+    /// The time until which a partition is not fetched because it is bootstrapping from remote
+    /// storage. `None` if it has no bootstrap running in leader epoch `epoch`.
     pub(super) fn parked_until(&self, key: &Key, epoch: LeaderEpoch) -> Option<Monotonic> {
         let is_running = self.running.get(key) == Some(&epoch);
         is_running.then(|| self.node_context.env.clock.monotonic() + PARKED)
@@ -52,8 +57,9 @@ impl TieredFollowers {
             && self.attempted.insert(key_of(partition))
     }
 
-    /// Starts a bootstrap from the leader at `address`, unless one is running. `on_end` receives
-    /// whether the follower's log has moved.
+    /// Starts bootstrapping a follower from remote storage, unless that is already in progress.
+    /// `address` is the leader's. The callback `on_end` receives whether the follower's log was
+    /// restarted at a new offset.
     pub(super) fn start(
         &mut self,
         address: &Address,
@@ -83,7 +89,8 @@ impl TieredFollowers {
         self.node_context.env.spawn.spawn("bootstrap", Box::pin(task));
     }
 
-    /// Notes the end of the bootstrap that began in `epoch`. Returns `false` if a newer one runs.
+    /// Records the end of a follower's bootstrap from remote storage that began in leader epoch
+    /// `epoch`. Returns `false` if a newer bootstrap is running.
     pub(super) fn finish(&mut self, key: &Key, epoch: LeaderEpoch) -> bool {
         if self.running.get(key) != Some(&epoch) {
             return false;

@@ -1,8 +1,8 @@
-//! Keeps deleted topics during their grace period, and brings them back (`docs/design/undelete.md`).
+//! Keeps deleted topics during their grace period, and undeletes them (`docs/design/undelete.md`).
 //!
-//! A topic's record is a file in the metadata log's directory. It is written before a directory is
-//! kept and rewritten before one is removed, so every directory that it lists and that exists is
-//! whole. All methods that take the lock on the kept topics block.
+//! Each such topic is described by a file in the metadata log's directory. The file is written
+//! before a partition directory is kept, and rewritten before one is removed. So every listed
+//! directory that exists is complete. All methods that take the lock on the kept topics block.
 
 use super::LogDirectories;
 use super::kept_topics::KeptTopic;
@@ -15,14 +15,16 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 
-/// The start of a record's file name. The topic id follows in hexadecimal.
+/// The name prefix of the file that describes a deleted topic for undelete. The topic id follows in
+/// hexadecimal.
 const RECORD_PREFIX: &str = ".keld-deleted-";
 
-/// The largest record that is read. It holds about ten million committed offsets.
+/// The maximum size in bytes of the file that describes a deleted topic. That is enough for about
+/// ten million committed offsets.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
-/// Kept topics are erased when a volume has less than this above its reserve: what producers may
-/// write between two checks.
+/// The free space in bytes that a volume must have above its reserve. With less, the deleted topics
+/// kept for undelete are erased. It allows for what producers may write between two checks.
 const HEADROOM_BYTES: u64 = 1 << 30;
 
 /// The unique suffix of the `-delete` directories of the topic `id`.
@@ -30,7 +32,8 @@ fn suffix(id: TopicId) -> String {
     format!("{:016x}{:016x}", id.uuid().most_significant(), id.uuid().least_significant())
 }
 
-/// The topic id in the name of a `-delete` directory. A removed replica's is random.
+/// Parses the topic id from the name of a `-delete` directory. If only the replica was removed, and
+/// not its topic, the name holds a random id instead.
 fn topic_of(directory: &PartitionDirectory) -> Option<TopicId> {
     let name = directory.path.file_name()?.to_str()?.strip_suffix("-delete")?;
     let bits = u128::from_str_radix(name.rsplit_once('.')?.1, 16).ok()?;
@@ -41,7 +44,8 @@ fn parse_id(text: &str) -> Option<TopicId> {
     text.parse().ok().map(TopicId::new)
 }
 
-/// The ids of the `kept` topics, by the first half of the id that an undelete gives them.
+/// Indexes the ids of the deleted topics in `kept`. An undeleted topic gets a new id whose upper 64
+/// bits are derived from its old id, and those bits are the key.
 fn by_continuation(kept: &BTreeMap<TopicId, KeptTopic>) -> BTreeMap<u64, TopicId> {
     kept.keys().map(|id| (id.continuation(Uuid::ZERO).uuid().most_significant(), *id)).collect()
 }
@@ -74,7 +78,8 @@ impl LogDirectories {
         self.env.disk.replace_file(&self.record_path(id), record.lines().join("\n").as_bytes())
     }
 
-    /// Reads the records at startup, and takes their directories off the list for removal.
+    /// At startup, reads the files that describe deleted topics kept for undelete, and cancels the
+    /// pending removal of those topics' partition directories.
     pub(super) fn load_deleted_topics(&self) {
         let (disk, home) = (&self.env.disk, &self.dirs[self.metadata_dir].path);
         let mut kept = self.kept();
@@ -110,8 +115,8 @@ impl LogDirectories {
         self.kept.has_any.store(!kept.is_empty(), Ordering::Release);
     }
 
-    /// Deletes the local replicas of topics. Those of a topic with a record are kept until its
-    /// grace period ends.
+    /// Deletes the local replicas of topics. If a topic comes with a `DeletedTopic` description,
+    /// its replicas stay on disk for undelete until its grace period ends.
     pub(crate) fn delete_topics(
         &self,
         topics: Vec<(TopicId, Option<DeletedTopic>, Vec<PartitionLog>)>,
@@ -150,7 +155,8 @@ impl LogDirectories {
         self.kept.has_any.store(!kept.is_empty(), Ordering::Release);
     }
 
-    /// Returns the `logs` whose records are now durable, and adds the others to `failed`.
+    /// Syncs a deleted topic's `logs` to disk so that it can be undeleted. Returns the logs that
+    /// were synced, and adds the others to `failed`.
     fn sync_for_undelete(
         &self,
         logs: Vec<PartitionLog>,
@@ -170,9 +176,9 @@ impl LogDirectories {
         synced
     }
 
-    /// Brings back the kept replicas of each topic in `wanted` that continues a deleted one, so
-    /// that opening its partitions finds them. Returns the records of the topics that were not yet
-    /// marked as undeleted, by their new name.
+    /// Restores the kept replicas of each topic in `wanted` that is an undeleted topic, so that
+    /// opening its partitions finds them. For the topics not already marked as undeleted, returns
+    /// the new name and the description saved at deletion.
     pub(crate) fn undelete(
         &self,
         wanted: &[(TopicId, TopicName, BTreeSet<PartitionIndex>)],
@@ -274,7 +280,8 @@ impl LogDirectories {
         }
     }
 
-    /// Gives up the oldest topics of the log directory `index` until its volume has enough space.
+    /// Erases the deleted topics that are kept for undelete in log directory `index`, oldest first,
+    /// until its volume has enough free space.
     fn make_room(&self, kept: &mut BTreeMap<TopicId, KeptTopic>, index: usize, reserve: u64) {
         let Ok(space) = self.directory_at(index).and_then(keld_log::LogDirectory::space) else {
             return;
@@ -315,7 +322,8 @@ impl LogDirectories {
         self.kept.has_any.store(!kept.is_empty(), Ordering::Release);
     }
 
-    /// Removes a record durably, and returns whether that succeeded.
+    /// Durably removes the file that describes the deleted topic `id` for undelete. Returns whether
+    /// that succeeded.
     fn remove_record(&self, id: TopicId) -> bool {
         let (disk, path) = (&self.env.disk, self.record_path(id));
         let removed = match disk.remove_file(&path) {

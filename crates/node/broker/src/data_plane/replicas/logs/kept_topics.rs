@@ -19,12 +19,14 @@ pub(super) struct KeptTopics {
 #[derive(Debug)]
 pub(super) struct KeptTopic {
     pub(super) record: DeletedTopic,
-    /// The directory of each of `record.replicas`, with the index of its log directory.
+    /// The directory of each kept replica, by partition index, with the index of the log directory
+    /// that contains it.
     pub(super) directories: BTreeMap<i32, (usize, PartitionDirectory)>,
 }
 
 impl KeptTopic {
-    /// Drops the replicas that have no directory from the record.
+    /// Updates the deleted topic's description so that it lists only the replicas whose directories
+    /// are still kept.
     pub(super) fn reconcile(&mut self) {
         self.record.replicas.retain(|index, _| self.directories.contains_key(index));
         self.record.summary.bytes = self.record.replicas.values().map(|kept| kept.bytes).sum();

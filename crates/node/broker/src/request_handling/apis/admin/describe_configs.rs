@@ -97,7 +97,8 @@ fn diagnostics_query(
     })
 }
 
-/// Describes the deleted topics that this broker keeps, or the one whose id ends `name`.
+/// Describes the deleted topics that this broker keeps for undelete. If the config key `name` ends
+/// with a topic id, describes only that topic.
 fn deleted_topics_query(
     api: Arc<AdminApi>,
     name: String,

@@ -30,7 +30,7 @@ type Change<'a> = (&'a Str, i8, Option<&'a Str>);
 
 /// A broker resource that was taken out of a request because its change is invalid.
 struct RejectedResource {
-    /// Its position in the request.
+    /// The config resource's index in the request.
     index: usize,
     name: Str,
     error: ApiError,
@@ -38,11 +38,13 @@ struct RejectedResource {
 
 /// The result of validating a request that this broker would forward to the controller.
 pub(crate) enum Validation {
-    /// The request is forwarded as it is.
+    /// The request passed validation and is forwarded to the controller unchanged.
     Passed,
-    /// Every resource is invalid, so this broker responds itself.
+    /// Every config resource in the request is invalid, so this broker responds without forwarding
+    /// it.
     Rejected,
-    /// `body` has the valid resources. `edit` adds the errors of the others to its response.
+    /// Some config resources are invalid. `body` is the request to forward, with only the valid
+    /// ones. `edit` adds the errors of the invalid ones to the response.
     Partial { body: Bytes, edit: ResponseEdit },
 }
 
@@ -112,8 +114,9 @@ pub(crate) fn before_forwarding(
     }
 }
 
-/// The invalid ones among a request's resources, whose types and names are `keys`. `check`
-/// validates this node's own, and the cluster-wide defaults unless this node is a controller.
+/// Returns the invalid config resources of a request. `keys` holds each resource's type and name.
+/// `check` is called for this node's own configs, and for the cluster-wide defaults unless this
+/// node is a controller.
 fn rejections(
     node_context: &NodeContext,
     keys: &[(i8, &Str)],
@@ -151,7 +154,8 @@ fn rejections(
     rejected
 }
 
-/// Removes the `rejected` from `resources`, and returns the edit that adds them to the response.
+/// Removes the `rejected` config resources from a request's `resources`. Returns a callback that
+/// adds their errors to the response, or `None` if none was rejected.
 fn take_out<R>(resources: &mut Vec<R>, rejected: Vec<RejectedResource>) -> Option<ResponseEdit> {
     if rejected.is_empty() {
         return None;

@@ -429,8 +429,9 @@ impl Fetch {
         remote::read(reader, partition, request, self.served_by, may_be_empty)
     }
 
-    /// Moves the deadline of a fetch that would otherwise be empty to `remote.fetch.max.wait.ms`, as
-    /// Kafka does. From then on the first record of any partition ends it. Returns whether it moved.
+    /// If a fetch has no records except those being downloaded from remote storage, extends its
+    /// wait to `remote.fetch.max.wait.ms`, as Kafka does. After that, the fetch responds as soon as
+    /// any partition has a record. Returns whether the deadline was extended.
     fn extend_for_remote(&mut self, round: &Round) -> bool {
         let Some(reader) = self.api.remote.as_ref().filter(|_| round.has_only_remote()) else {
             return false;

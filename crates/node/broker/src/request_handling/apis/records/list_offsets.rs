@@ -193,7 +193,7 @@ struct LookUpResult {
     remote: Vec<RemoteLookup>,
 }
 
-/// A query that needs remote storage.
+/// A ListOffsets query for one partition that must be answered from remote storage.
 struct RemoteLookup {
     /// The indexes of the topic and the partition in the response.
     place: (usize, usize),

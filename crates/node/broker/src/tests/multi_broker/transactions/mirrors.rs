@@ -39,7 +39,8 @@ impl Cluster {
         self.simulation.run_for(Duration::from_secs(2)).unwrap();
     }
 
-    /// Waits until the transaction is complete, and checks its one record.
+    /// Waits until the producer's transaction is complete, and checks that its single record was
+    /// committed or aborted, according to `commits`.
     fn expect_outcome(&self, producer: &Producer, commits: bool) {
         self.wait("the transaction is complete", |cluster| {
             cluster.state_at(1, &producer.name).starts_with("Complete")

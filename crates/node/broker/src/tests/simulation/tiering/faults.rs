@@ -37,7 +37,7 @@ const FAULTS: [Fault; 8] = [
 pub(super) struct Faults {
     random: SplitMix,
     kinds: Vec<Fault>,
-    /// The store's faults between outages.
+    /// The faults that the simulated object store injects while it is not completely unavailable.
     store: SimFaults,
     outage_ends_at: Option<Monotonic>,
     isolation_ends_at: Option<Monotonic>,

@@ -30,7 +30,7 @@ pub(super) struct Batch {
 /// The committed batches of a partition, and the highest offsets that any replica has had.
 #[derive(Default)]
 pub(super) struct PartitionHistory {
-    /// The batches by base offset.
+    /// The partition's committed batches, by base offset.
     pub(super) batches: BTreeMap<i64, Batch>,
     pub(super) end: i64,
     pub(super) log_start: i64,
@@ -69,7 +69,8 @@ impl Replica {
 }
 
 impl PartitionHistory {
-    /// Adds the replica's committed batches that follow the known ones.
+    /// Extends the partition's known history with the committed batches in `replica` that follow
+    /// it.
     pub(super) fn learn(&mut self, replica: &Replica) -> Result<(), String> {
         self.log_start = self.log_start.max(replica.log_start);
         self.last_stable = self.last_stable.max(replica.last_stable);

@@ -1,8 +1,9 @@
-//! Checks the invariants T1 to T8 after every step.
+//! Checks the tiered storage invariants (T1 to T8 in `docs/design/tiered-storage.md`) after every
+//! simulation step.
 //!
 //! The oracle reads the replicas' logs, the committed records of `__remote_log_metadata` and the
 //! bucket. It shares only the record format and the object names with the code under test. No
-//! election is unclean, so all replicas have one lineage and an offset has one value.
+//! election is unclean, so all replicas have one leader epoch history and an offset has one value.
 
 use super::history::{PartitionHistory, Replica};
 use super::readers::Response;
@@ -17,7 +18,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
 
-/// The prefix of the objects that belong to no segment.
+/// The key prefix of Keld's own objects in the bucket, such as the restore catalog, as opposed to
+/// segment objects.
 const OWN_PREFIX: &str = "keld/";
 
 /// A tiered topic of the simulation.
@@ -122,7 +124,8 @@ impl Oracle {
         self.is_deleted && key.0 == 0
     }
 
-    /// The first offset from the log start on that no finished segment contains.
+    /// The first offset at or above the log start offset that no fully uploaded remote segment
+    /// contains.
     fn covered_end(&self, key: Key) -> i64 {
         let mut end = self.partitions[&key].log_start;
         let is_live = |it: &&Segment| it.key == key && it.state == SegmentState::CopyFinished;
@@ -269,7 +272,8 @@ impl Oracle {
         }
     }
 
-    /// Succeeds once everything is uploaded and trimmed, and the bucket holds nothing else (T8).
+    /// Checks that all due uploads and local segment deletions are done, and that the bucket holds
+    /// no leftover objects (invariant T8 in `docs/design/tiered-storage.md`).
     pub(super) fn check_at_rest(&self, slots: &[Slot]) -> Result<(), String> {
         for (key, history) in self.partitions.iter().filter(|(key, _)| !self.is_gone(**key)) {
             for replica in replicas_of(slots, self.topics[key.0].name, key.1) {

@@ -16,7 +16,8 @@ const FETCHES_PER_READ: u32 = 4;
 /// The number of attempts within which a healthy cluster must serve a whole partition.
 const FINAL_ATTEMPTS_MAX: u32 = 200;
 
-/// A response to a reader. Each concerns offsets below a high watermark of the same broker.
+/// A broker's response to a simulated reader. It concerns only offsets below a high watermark that
+/// the same broker has reported.
 #[derive(Debug)]
 pub(super) enum Response {
     Records {
@@ -29,7 +30,8 @@ pub(super) enum Response {
     LogStart {
         offset: i64,
     },
-    /// The first offset at or after `timestamp`, or -1, in a log that had reached `end` before.
+    /// The response to a ListOffsets query by `timestamp`. `offset` is the first offset at or after
+    /// that time, or -1 if there is none. The log had reached offset `end` before the query.
     ByTime {
         timestamp: i64,
         offset: i64,

@@ -43,7 +43,7 @@ pub(super) struct PartitionResult {
 /// A read result and the preferred read replica, if any.
 pub(super) type ReadResult = (Result<Read, ErrorCode>, Option<BrokerId>);
 
-/// The reason why a partition must be read again before it has records.
+/// The reason why a fetch must read a partition again later to get its records.
 pub(super) enum Delay {
     /// This file range is not in the page cache.
     Cold(CacheMiss),

@@ -1,9 +1,10 @@
 //! Fills one partition of a restored or undeleted topic, on its leader. Every step can be repeated,
 //! also by another leader.
 //!
-//! Segments are adopted: only their metadata is published under the new topic id. The local log then
-//! starts at the restored end, which may lie within the last segment. Only the copy of a compacted
-//! partition is downloaded into the log.
+//! Remote segments are adopted: their objects are not copied, and only their metadata is published
+//! under the new topic id. The local log then starts at the offset where the restore ends, which
+//! may lie within the last segment. Records are downloaded into the log only for a compacted
+//! partition.
 
 use super::copier;
 use super::listing::{ListedSegment, Listing};
@@ -20,7 +21,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// An object is missing or damaged, and the topic has already been created.
+/// Builds the error for a restore that finds an object in the store missing or damaged after it has
+/// already created the topic.
 fn lost(message: impl Into<String>) -> Problem {
     Problem::new(
         message,
@@ -29,7 +31,8 @@ fn lost(message: impl Into<String>) -> Problem {
     )
 }
 
-/// A partition that this broker leads, with the topics that it comes from.
+/// Fills a restored or undeleted partition that this broker leads with the records of the topics it
+/// originates from.
 pub(super) struct Replay<'a> {
     pub(super) parts: &'a CatalogParts,
     pub(super) partition: &'a Arc<Partition>,
@@ -62,7 +65,8 @@ impl Replay<'_> {
         }
     }
 
-    /// Adopts the segments below the local log, which the broker kept.
+    /// For an undeleted partition whose local log the broker kept, takes over the deleted topic's
+    /// remote segments below that log.
     async fn undelete(&self) -> Result<(), Problem> {
         let (id, metadata, partition) =
             (self.partition.id(), &self.parts.remote.metadata, Arc::clone(self.partition));
@@ -98,7 +102,8 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Publishes the segments that end after `start` under this partition's id, and returns them.
+    /// Registers the listed remote segments that end after `start` as this partition's own in
+    /// `__remote_log_metadata`, and returns them.
     async fn adopt(&self, listing: &Listing, start: Offset) -> Result<Vec<RemoteSegment>, Problem> {
         let metadata = &self.parts.remote.metadata;
         let listed =
@@ -152,14 +157,15 @@ impl Replay<'_> {
             .ok_or_else(|| cluster_problem("the partition's leader changed"))
     }
 
-    /// Moves an empty log to `start`.
+    /// Restarts the restored partition's empty log at offset `start`.
     async fn start_at(&self, start: Offset) -> Result<(), Problem> {
         let (position, partition) = (self.position()?, Arc::clone(self.partition));
         self.parts.on_log(move || partition.restart_mirror(&position, start)).await?;
         Ok(())
     }
 
-    /// Appends the batches in `bytes` that the log lacks of `offsets`.
+    /// Appends those batches in `bytes` that lie within `offsets` and are not in the restored
+    /// partition's log yet.
     async fn append(
         &self,
         bytes: Bytes,

@@ -10,30 +10,35 @@ use keld_object_store::ObjectStore;
 use keld_types::PartitionIndex;
 use std::ops::Range;
 
-/// One partition to look for.
+/// The inputs for finding which offsets of one partition can be restored from the object store.
 pub(super) struct SurveyRequest<'a> {
     pub(super) key: PartitionKey,
     pub(super) storage: Storage,
-    /// The topics whose directories have the partition's segments, ending with the topic itself.
+    /// The topics whose object store directories hold the partition's segments: any that it was
+    /// restored from, and last the topic itself.
     pub(super) origins: &'a Origins,
-    /// The partition in the mark to restore.
+    /// The partition's offsets in the mark (offset snapshot) that is being restored.
     pub(super) marked: PartitionMark,
-    /// The partition in the newest mark, which tells what the store must still have.
+    /// The partition's offsets in the newest mark (offset snapshot). They show which records the
+    /// object store should still have.
     pub(super) newest: PartitionMark,
-    /// Whether the restore ends at the mark, instead of at the newest record.
+    /// Whether the restore ends at the offsets in the chosen mark (offset snapshot), instead of at
+    /// the newest stored record.
     pub(super) ends_at_mark: bool,
 }
 
 /// A summary of one partition's records in the object store.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    /// The newest run of offsets without a gap.
+    /// The newest contiguous range of the partition's offsets that the object store holds.
     pub(super) offsets: Range<i64>,
     /// Descriptions of offsets that the store should have, but lacks.
     pub(super) losses: Vec<String>,
-    /// Whether the oldest records are gone without a trace, as after retention.
+    /// Whether the partition's oldest records are missing from the object store with no sign of
+    /// damage, as after retention deleted them.
     pub(super) has_expired: bool,
-    /// Whether there may be transactions after the mark.
+    /// Whether the partition may have transactions after the mark (offset snapshot) that is being
+    /// restored.
     pub(super) transactional: bool,
     pub(super) leader_epoch: i32,
     /// The offsets and size of each segment.
@@ -42,19 +47,20 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// The first offset of a restore that ends at `end`.
+    /// The partition's first offset if it is restored up to offset `end`.
     pub(super) fn start(&self, end: i64) -> i64 {
         let base = generation_for(&self.copies, end).map_or(0, |it| it.offsets.start);
         self.offsets.start.max(base).min(end)
     }
 
-    /// Whether compaction may have removed records that were current at `end`.
+    /// Whether the stored copy of a compacted partition may lack records that still existed when
+    /// the log ended at offset `end`, because it was taken after a later compaction.
     pub(super) fn is_compacted_later(&self, end: i64) -> bool {
         end > self.start(end)
             && generation_for(&self.copies, end).is_some_and(|it| it.valid_from > end)
     }
 
-    /// The size of the objects that hold the records below `end`.
+    /// The size in bytes of the store objects that hold the partition's records below offset `end`.
     pub(super) fn bytes(&self, end: i64) -> u64 {
         let chunks = generation_for(&self.copies, end).into_iter().flat_map(|it| &it.chunks);
         let objects =

@@ -20,7 +20,7 @@ pub(super) enum SlotState<T> {
 #[derive(Debug)]
 pub(super) struct Slot<T> {
     pub(super) state: SlotState<T>,
-    /// The share of the capacity that the entry takes.
+    /// The amount of the cache's capacity that this entry uses.
     pub(super) weight: u64,
     pub(super) used: Monotonic,
     pub(super) protected_until: Monotonic,
@@ -34,7 +34,7 @@ impl<T> Slot<T> {
     }
 }
 
-/// The limits of a [`Slots`].
+/// The weight and entry count limits of a [`Slots`] cache.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
     pub(super) weight: u64,
@@ -57,15 +57,16 @@ impl<K: Copy + Ord, T> Slots<K, T> {
         self.entries.values().filter(|slot| matches!(slot.state, SlotState::Loading(_))).count()
     }
 
-    /// Whether a new entry of `weight` and the protected ones together fit `capacity`. An entry
-    /// always fits if no other is protected.
+    /// Whether a new cache entry of size `weight` fits in `capacity` together with the entries that
+    /// are protected from eviction. It always fits if none is protected.
     pub(super) fn admits(&self, weight: u64, capacity: Capacity, now: Monotonic) -> bool {
         let protected = self.entries.values().filter(|slot| slot.is_protected(now));
         let (count, held) = protected.fold((0, 0), |(count, sum), it| (count + 1, sum + it.weight));
         count == 0 || (count < capacity.entries && held + weight <= capacity.weight)
     }
 
-    /// Removes unprotected entries until a new one of `weight` fits, and returns them.
+    /// Evicts cache entries that are not protected from eviction until a new entry of size `weight`
+    /// fits in `capacity`. Returns the evicted entries.
     pub(super) fn evict(
         &mut self,
         weight: u64,
@@ -84,7 +85,8 @@ impl<K: Copy + Ord, T> Slots<K, T> {
         evicted
     }
 
-    /// Removes and returns the unprotected entries that were last used before `time`.
+    /// Removes and returns the cache entries last used before `time`, except those still protected
+    /// from eviction at `now`.
     pub(super) fn expire(&mut self, time: Monotonic, now: Monotonic) -> Vec<Slot<T>> {
         let is_idle = |_: &K, slot: &mut Slot<T>| slot.used < time && !slot.is_protected(now);
         self.entries.extract_if(.., is_idle).map(|(_, slot)| slot).collect()
@@ -98,7 +100,8 @@ mod tests {
 
     const CAPACITY: Capacity = Capacity { weight: 10, entries: 4 };
 
-    /// Entries of the given weight, last use and end of protection, keyed by their position.
+    /// Builds a test cache. Each of `entries` is a weight, the time of last use and the time until
+    /// which it cannot be evicted, both in seconds. Its key is its index in `entries`.
     fn slots(entries: &[(u64, u64, u64)]) -> Slots<usize, ()> {
         let slot = |&(weight, used, protected_until): &(u64, u64, u64)| Slot {
             state: SlotState::Ready(Arc::new(())),

@@ -1,4 +1,5 @@
-//! The conditions under which tiering waits for a topic to adopt another topic ID's segments.
+//! The conditions under which tiering work is suspended while a restored or undeleted topic takes
+//! over the remote segments of the original topic.
 
 use keld_links::{MIRROR_LINK, Origins, REMOTE_ORIGIN, RESTORE_LINK};
 use keld_metadata::{ClusterImage, ConfigResource};
@@ -6,8 +7,9 @@ use keld_tiering::{MetadataState, Planner, RemoteSegment};
 use keld_types::{Offset, TopicIdPartition, TopicName};
 use std::ops::Range;
 
-/// Whether a replica must neither upload, trim nor delete, because its topic is being restored, or
-/// was undeleted and lacks the segments below its local start.
+/// Whether a replica must not upload segments or delete local or remote ones. That is the case
+/// while its topic is being restored, or was undeleted and does not yet have the remote segments
+/// below its local log.
 pub(super) fn is_adopting(image: &ClusterImage, topic: &TopicName, planner: &Planner<'_>) -> bool {
     let Some(options) = image.config(&ConfigResource::topic(topic.as_str())) else { return false };
     if options.get(MIRROR_LINK).is_some_and(|link| link == RESTORE_LINK) {
@@ -20,7 +22,8 @@ pub(super) fn is_adopting(image: &ClusterImage, topic: &TopicName, planner: &Pla
         && planner.remote.find(last_remote, replica.lineage).is_none()
 }
 
-/// The live partitions that name a deleted partition as their origin, with the offsets they take.
+/// The partitions that were restored or undeleted from one deleted partition, each with the offset
+/// range that it takes over.
 #[derive(Debug)]
 pub(super) struct Heirs(Vec<(TopicIdPartition, Range<Offset>)>);
 
@@ -38,8 +41,9 @@ impl Heirs {
         Self(heirs)
     }
 
-    /// Whether an heir may still adopt `segment`. An heir adopts in offset order, and uploads only
-    /// afterwards, so it is past a segment once it has that one or a later one.
+    /// Whether an heir, a partition restored or undeleted from this deleted one, may still take
+    /// over `segment`. An heir takes over segments in offset order, and uploads its own only
+    /// afterwards. So it no longer needs `segment` once it has that segment or a later one.
     pub(super) fn may_adopt(&self, state: &MetadataState, segment: &RemoteSegment) -> bool {
         self.0.iter().any(|(heir, range)| {
             let is_past = state.get(*heir).is_some_and(|entry| {

@@ -1,4 +1,5 @@
-//! This broker's contributions to a mark: first its offsets, then its commits.
+//! This broker's input to a mark, the restore catalog's periodic offset snapshot. It first reports
+//! its partition and group offsets, then the transaction commits that it coordinated.
 
 use super::copier::Copier;
 use super::describe::storage_of;
@@ -15,10 +16,13 @@ use keld_tiering::Lineage;
 use keld_types::GroupId;
 use std::time::Duration;
 
-/// How long a report waits for commits in progress. They normally take milliseconds.
+/// How long a broker's report for the restore catalog waits for transaction commits in progress.
+/// They normally take milliseconds.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The offsets of the partitions and groups that this broker leads. Also starts a pass of `copier`.
+/// Reports the offsets of the partitions that this broker leads and of the groups that it
+/// coordinates, for the restore catalog. Also wakes `copier`, which copies compacted partitions to
+/// the object store.
 pub(super) fn offsets(parts: &CatalogParts, copier: &Copier) -> OffsetsReport {
     let (node, image) = (parts.node_context.config(), parts.node_context.image());
     let mut report = OffsetsReport::default();
@@ -52,7 +56,8 @@ pub(super) fn offsets(parts: &CatalogParts, copier: &Copier) -> OffsetsReport {
     report
 }
 
-/// `None` unless this broker leads the partition and knows its high watermark.
+/// The partition's current offsets, for the restore catalog. `None` unless this broker leads the
+/// partition and knows its high watermark.
 fn partition_mark(partition: &Partition) -> Option<PartitionMark> {
     let Role::Leader(leadership) = partition.role() else { return None };
     let offsets = partition.offsets().filter(|it| it.high_watermark >= leadership.epoch_start)?;
@@ -95,7 +100,8 @@ fn group_offsets(shard: &GroupShard, image: &ClusterImage) -> Vec<(String, Vec<C
     groups.filter(|(_, offsets)| !offsets.is_empty()).collect()
 }
 
-/// The commits that this broker coordinated after the position `after`.
+/// Reports the transaction commits that this broker has coordinated since the commit journal
+/// position `after`, for the restore catalog.
 pub(super) async fn commits(parts: &CatalogParts, after: Option<JournalPosition>) -> CommitsReport {
     let (process, markers) = (Id(parts.node_context.incarnation_id), parts.transactions.markers());
     let mut shards = parts.transactions.settle_commits(SETTLE_TIMEOUT).await;
