@@ -427,8 +427,8 @@ pub fn validate_node_change(
         .map_err(|error| invalid_request(error.to_string()))
 }
 
-/// Rejects tiered storage for the topics that a broker must read from its own disk. Kafka ignores
-/// the option there.
+/// Rejects `remote.storage.enable=true` for internal topics, which a broker must read from its own
+/// disk. Kafka instead ignores the config on these topics.
 fn check_tierable(topic: &TopicName, options: &ConfigMap) -> Result<(), ApiError> {
     let is_tiered = options
         .get("remote.storage.enable")
@@ -553,7 +553,8 @@ fn check_list(
     Err(invalid_config(format!("Can't {verb} to key {name} because its type is not LIST.")))
 }
 
-/// The config's value after `operation`, or `None` if it is unset.
+/// Applies an IncrementalAlterConfigs `operation` to the config `name`, whose current value is
+/// `before`. Returns the new value, or `None` if the config is then unset.
 fn applied(
     resource: &ConfigResource,
     name: &str,

@@ -252,7 +252,8 @@ fn given_configs(topic: &CreatableTopic) -> Result<ConfigMap, ApiError> {
         .collect())
 }
 
-/// Removes the pseudo option that undeletes a topic from `configs`.
+/// Removes `keld.undelete` from a new topic's `configs`, and returns its parsed and validated
+/// value. It is not a real config: it asks CreateTopics to restore a deleted topic.
 fn take_undelete(
     image: &ClusterImage,
     configs: &mut ConfigMap,
@@ -269,8 +270,9 @@ fn take_undelete(
     Ok(Some(undelete))
 }
 
-/// Only the first replica of an undeleted partition is known to have the records. Electing another
-/// one before it has caught up would lose them.
+/// Shrinks the initial ISR of each partition of an undeleted topic to its first replica, and fails
+/// if that replica is not active. Only the first replica is known to have the records. Electing
+/// another one before it has caught up would lose them.
 fn keep_only_first_in_sync(
     assignments: &mut [(Assignment, Vec<BrokerId>)],
 ) -> Result<(), ApiError> {

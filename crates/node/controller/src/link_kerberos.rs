@@ -6,8 +6,9 @@ use keld_config::{BrokerLayers, ConfigError, LinkConfig, links_of};
 use keld_metadata::ConfigMap;
 use keld_security::kerberos::{LINK_FILES_OPTION, check_link_login};
 
-/// Checks each link whose credentials or source differ between the cluster-wide dynamic options
-/// `before` and `after`.
+/// Rejects a config change that would make a cluster link authenticate with Kerberos credentials of
+/// the brokers' hosts. `before` and `after` are the cluster-wide dynamic configs. Only links whose
+/// credentials or source cluster changed are checked.
 pub(crate) fn validate_link_kerberos(
     node: &BrokerLayers,
     before: &ConfigMap,

@@ -16,9 +16,11 @@ use keld_metadata::{
 use keld_types::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicName};
 use keld_wire::metadata_records::{ConfigRecord, ProducerIdsRecord};
 
-/// The lowest producer id used by a cluster that has or had a mirror topic, and the size of each
-/// such cluster's producer id range. These ranges keep local ids apart from those in mirrored
-/// records. A cluster without mirrors never reaches this id.
+/// The size of the producer ID range of a cluster that has or had a mirror topic. It is also the
+/// lowest ID in any such range.
+///
+/// Each such cluster allocates from a range of its own, so that its producer IDs do not collide
+/// with those in mirrored records. A cluster without mirrors never reaches this ID.
 pub const MIRRORS_PRODUCER_IDS: i64 = 1 << 32;
 /// The number of producer id ranges available to clusters with mirror topics. Ids stay below 2^53,
 /// so every language represents them exactly.
@@ -101,7 +103,8 @@ pub(crate) fn refuse_link_changes(image: &ClusterImage, decision: Decision) -> D
     Decision::refused(ApiError::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, why))
 }
 
-/// Raises every partition of `topic` to at least leader epoch `epoch`.
+/// Builds the metadata records that raise the leader epoch of each partition of `topic` to `epoch`,
+/// if it is lower.
 fn raised(image: &ClusterImage, topic: &TopicImage, epoch: LeaderEpoch) -> Vec<VersionedRecord> {
     let (version, elr) = (image.features.metadata_version(), image.features.is_elr_enabled());
     let low = topic.partitions.iter().filter(|(_, partition)| partition.leader_epoch < epoch);

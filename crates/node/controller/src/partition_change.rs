@@ -46,8 +46,9 @@ pub(crate) struct PartitionContext<'a> {
     pub(crate) rules: ChangeRules,
 }
 
-/// The target state of a partition. A new leader is elected if the current one is no longer
-/// eligible, and a reassignment completes once the target ISR allows it.
+/// A pending change to a partition's ISR, replicas and leader, described by the state that the
+/// partition should reach. A new leader is elected if the current one is no longer eligible, and a
+/// reassignment completes once the new ISR allows it.
 pub(crate) struct PartitionChange<'a> {
     pub(crate) subject: PartitionContext<'a>,
     pub(crate) election: Election,

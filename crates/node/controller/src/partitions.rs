@@ -49,7 +49,9 @@ pub(crate) struct BrokerEvent {
 }
 
 impl Controller {
-    /// Applies `event` to the ISR and leader of every partition that `concerns` selects.
+    /// Updates the ISR and leader of partitions after the broker state change `event`, and adds the
+    /// resulting metadata records to `records`. Only partitions for which `concerns` returns true
+    /// are considered.
     pub(crate) fn change_replicas(
         &self,
         image: &ClusterImage,

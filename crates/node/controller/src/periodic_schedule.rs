@@ -67,8 +67,8 @@ impl PeriodicTasks {
         tasks.map(|task| task.due_at.saturating_sub(now)).min().unwrap_or(Duration::MAX)
     }
 
-    /// Whether `task` is due. If so, reschedules it now, so that a failed run is not retried at
-    /// once.
+    /// Returns whether the periodic `task` is due. If it is, its next run is scheduled before this
+    /// one starts, so that a failed run is not retried immediately.
     pub(crate) fn begin(task: &mut Option<PeriodicTask>, now: Duration) -> bool {
         let due = task.as_mut().filter(|task| task.due_at <= now);
         due.map(|task| task.reschedule(now, false)).is_some()

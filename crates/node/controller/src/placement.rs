@@ -164,9 +164,10 @@ struct Racks {
     racks: Vec<Rack>,
     total: usize,
     unfenced: usize,
-    /// A counter that identifies the partition being placed. It is incremented after each one.
+    /// The number of partitions placed so far. It identifies the partition that is currently being
+    /// placed.
     epoch: usize,
-    /// The index of the rack in which the next partition's first replica is placed.
+    /// The index of the rack that gets the first replica of the next partition to be placed.
     offset: usize,
     random: Random,
 }

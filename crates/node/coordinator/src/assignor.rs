@@ -19,9 +19,9 @@ use std::sync::Arc;
 /// partition assignments. Smaller groups wait proportionally less.
 const FULL_INTERVAL_MEMBERS: i64 = 1_000;
 
-/// Whether enough time has passed since the assignment made at `made_at_ms` to compute a new one
-/// for a group of `members` members. The interval `interval_ms` limits assignment cost, so it is
-/// scaled down for smaller groups, which barely wait.
+/// Whether a group of `members` members may compute a new assignment, given that its last one was
+/// computed at `made_at_ms`. The minimum interval `interval_ms` limits the cost of computing
+/// assignments. It is scaled down for smaller groups, whose assignments are cheap.
 pub(crate) fn is_due_again(now: Now, made_at_ms: i64, interval_ms: i32, members: usize) -> bool {
     let members =
         i64::try_from(members).unwrap_or(FULL_INTERVAL_MEMBERS).min(FULL_INTERVAL_MEMBERS);

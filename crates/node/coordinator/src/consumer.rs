@@ -69,8 +69,9 @@ pub(crate) struct ConsumerGroup {
     last_offset: Option<Offset>,
 }
 
-/// The versions of the topic metadata against which a consumer group was last checked. Kept in
-/// memory only: a new coordinator checks again.
+/// The versions of the cluster's topic metadata that a consumer group's subscriptions were last
+/// checked against for changes. They are kept in memory only, so a new coordinator repeats the
+/// check.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckedVersions {
     /// The version of the cluster's topic metadata (`Cluster::topics_version`) whose changes the
@@ -80,8 +81,8 @@ pub(crate) struct CheckedVersions {
     /// resolved, and the time of that resolution in Unix milliseconds.
     pub(crate) patterns: Option<(i64, i64)>,
     /// The topic metadata version and the time (Unix milliseconds) at which the group's regex
-    /// subscriptions were found to match different topics. The records of that change may not have
-    /// reached the log.
+    /// subscriptions were found to match a different set of topics than before. The records that
+    /// store the new matches may not have been appended to the log.
     pub(crate) changed_patterns: Option<(i64, i64)>,
 }
 

@@ -11,7 +11,7 @@
 
 mod assignor;
 mod classic;
-mod cluster;
+mod cluster_metadata;
 mod config;
 mod consumer;
 mod current_time;
@@ -31,7 +31,7 @@ mod timers;
 mod transactions;
 
 pub use assignor::Assignor;
-pub use cluster::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
+pub use cluster_metadata::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 pub use config::CoordinatorConfig;
 pub use consumer::NameRegex;
 pub use current_time::Now;

@@ -24,7 +24,7 @@ pub use shares::{ShareGroupResponse, ShareOffsetDeletion, SharedTopic};
 pub use transactions::StagedOffsets;
 
 use crate::classic::ClassicGroup;
-use crate::cluster::{Cluster, NoCluster};
+use crate::cluster_metadata::{Cluster, NoCluster};
 use crate::config::CoordinatorConfig;
 use crate::consumer::ConsumerGroup;
 use crate::current_time::Now;

@@ -107,11 +107,11 @@ pub(crate) enum Action {
     /// The appended record creates this group. The group must be dropped from memory if the append
     /// fails.
     NewGroup(GroupId),
-    /// The appended records remove this consumer group member after a timeout. The removal is
-    /// retried if the append fails.
+    /// Follows the append of the records that remove a timed-out consumer group member. If the
+    /// append fails, the coordinator retries the removal.
     RemovedMember(GroupId, MemberId),
-    /// The appended records remove this share group member after its session timed out. The removal
-    /// is retried if the append fails.
+    /// Follows the append of the records that remove a share group member whose session timed out.
+    /// If the append fails, the coordinator retries the removal.
     RemovedShareMember(GroupId, MemberId),
 }
 

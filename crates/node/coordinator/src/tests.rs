@@ -9,8 +9,8 @@ mod harness;
 mod replay;
 mod scenario;
 
-/// The expected partitions were computed in Java with Kafka's formula,
-/// `Utils.abs(group.hashCode()) % partitions`.
+/// Tests that group IDs map to the same `__consumer_offsets` partitions as in Kafka. The expected
+/// values were computed in Java with `Utils.abs(group.hashCode()) % partitions`.
 #[test]
 fn groups_lie_where_kafka_looks_for_them() {
     let partition = |group, partitions| crate::partition_for(group, partitions).get();

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyQueues {
     pub(crate) by_key: BTreeMap<u64, BTreeSet<Offset>>,
-    /// The value of [`Window::freed`], a counter of finished and released records, at the last scan
-    /// for records whose turn has come in their key's order. A different value means that another
-    /// scan is needed.
+    /// The value of [`Window::freed`] when the per-key queues were last scanned for records that
+    /// can now be delivered. That counter increases when records are finished or released, so a
+    /// different value means that another scan is needed.
     pub(crate) checked_at: u64,
 }
 

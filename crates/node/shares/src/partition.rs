@@ -252,7 +252,7 @@ impl SharePartition {
         }
     }
 
-    /// Releases acquired records after a failed delivery.
+    /// Releases the acquired records in the offset range `run` after their delivery failed.
     fn release_failed(&mut self, run: &Range<Offset>, rules: &DeliverySettings, now: Duration) {
         let mut from = Duration::ZERO;
         self.window.change(run, |record| {
@@ -263,7 +263,9 @@ impl SharePartition {
         self.writes.note(run.clone());
     }
 
-    /// Notes that records starting at offset `at` become available again at time `from`.
+    /// Notes that the records starting at offset `at` can be redelivered from the time `from`.
+    /// Moves the search for available records back to `at` if needed. Unless `from` is zero, also
+    /// schedules a wake-up no later than that time.
     pub(crate) fn available_again(&mut self, at: Offset, from: Duration) {
         self.available_from = self.available_from.min(at).max(self.window.start());
         if !from.is_zero() {

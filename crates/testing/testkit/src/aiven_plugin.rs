@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-/// The broker options for the plugin in the directory `plugin`, and a store in the existing
-/// directory `root`.
+/// Returns the broker options that enable Aiven's tiered storage plugin. `plugin` is the directory
+/// with the plugin's jars. `root` is an existing directory that serves as the remote store.
 pub fn aiven_options(plugin: &Path, root: &Path) -> Vec<(&'static str, String)> {
     let backend = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
     let manager = "io.aiven.kafka.tieredstorage.RemoteStorageManager";

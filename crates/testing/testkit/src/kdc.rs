@@ -72,12 +72,14 @@ impl Kdc {
         self.run("sbin/kadmin.local", &[&["-p", "test"], command].concat())
     }
 
-    /// Fills the default ticket cache of the KDC's `krb5.conf`.
+    /// Runs `kinit` to get a ticket for `principal` with its `keytab`. The ticket goes into the
+    /// default ticket cache that the KDC's `krb5.conf` names.
     pub fn kinit(&self, principal: &str, keytab: &str) -> Result<()> {
         self.run("bin/kinit", &["-k", "-t", keytab, principal])
     }
 
-    /// A command whose Kerberos library uses this realm, and writes only to the KDC's directory.
+    /// Builds a command for `program` whose Kerberos library uses this KDC's realm and writes files
+    /// only in the KDC's directory.
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = Command::new(program.as_ref());
         command.stdin(Stdio::null()).env("KRB5_CONFIG", self.config()).env_remove("KRB5CCNAME");

@@ -9,7 +9,8 @@ const LAYOUT_VARIABLE: &str = "KELD_TEST_LAYOUT";
 /// The node ID of the dedicated controller of a single test node.
 const CONTROLLER_ID: i32 = 100;
 
-/// The options that name a port or a file that only one of the two processes can use.
+/// The options that are given only to the broker when the controller runs in its own process. Each
+/// names a port or a file that the two processes cannot share.
 const BROKER_ONLY: [&str; 5] = [
     "keld.audit.file",
     "keld.connect.listeners",

@@ -15,33 +15,34 @@ use std::time::Duration;
 const BUCKET: &str = "events";
 const KEY_ID: &str = "test-key";
 
-/// A fault of a [`MockS3`].
+/// A fault that a test can inject into a [`MockS3`] server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoreFault {
-    /// Every request gets HTTP 503.
+    /// The mock S3 server answers every request with HTTP 503.
     Down,
-    /// No request gets a response.
+    /// The mock S3 server accepts requests but never responds.
     Silent,
-    /// Writes get HTTP 507.
+    /// The mock S3 server answers writes with HTTP 507 (Insufficient Storage).
     Full,
-    /// Every request gets `InvalidAccessKeyId`.
+    /// The mock S3 server answers every request with `InvalidAccessKeyId`.
     WrongKey,
-    /// Requests with the original access key get `ExpiredToken`. Any other key works.
+    /// The mock S3 server answers requests that use the original access key with `ExpiredToken`. It
+    /// accepts any other key.
     ExpiredKey,
-    /// Writes of a `.log` object take effect, but get no response.
+    /// The mock S3 server stores uploads of `.log` objects but never responds to them.
     StuckUploads,
 }
 
 /// The requests that a [`MockS3`] has received, grouped as S3 bills them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreRequests {
-    /// Reads of objects.
+    /// The number of requests that read an object.
     pub get: u64,
-    /// `PUT` and `POST` requests.
+    /// The number of `PUT` and `POST` requests.
     pub put: u64,
-    /// Listings.
+    /// The number of requests that list objects.
     pub list: u64,
-    /// Deletions and aborted uploads.
+    /// The number of requests that delete an object or abort a multipart upload.
     pub delete: u64,
 }
 
@@ -109,7 +110,7 @@ impl MockS3 {
         Ok(Self { address, server })
     }
 
-    /// The broker options that select this server.
+    /// Returns the broker options that store tiered data on this mock S3 server.
     pub fn options(&self) -> Vec<(&'static str, String)> {
         vec![
             ("keld.remote.location", format!("s3://{BUCKET}")),
@@ -134,7 +135,7 @@ impl MockS3 {
         self.server.state().latency = latency;
     }
 
-    /// The requests so far.
+    /// Returns the number of requests of each kind that the mock S3 server has received so far.
     pub fn requests(&self) -> StoreRequests {
         self.server.state().requests
     }
@@ -282,7 +283,8 @@ impl Server {
         text(200, format!("<ListMultipartUploadsResult>{xml}</ListMultipartUploadsResult>"))
     }
 
-    /// Lists with the delimiter `/`, on one page.
+    /// Answers an S3 request to list the objects under `prefix`. It always uses the delimiter `/`
+    /// and returns all results in one page.
     fn list(&self, prefix: &str) -> Response {
         let (directory, start) = prefix.split_at(prefix.rfind('/').map_or(0, |at| at + 1));
         let entries = fs::read_dir(self.root.join(BUCKET).join(directory));

@@ -1,8 +1,8 @@
-//! A Keld or Apache Kafka process on free ports, configured by one `server.properties`.
+//! Runs a Keld or Apache Kafka process on free ports, configured by one `server.properties`.
 //!
-//! The directory outlives the process, so each implementation can take over the other's data. With
-//! [`Layout::Dedicated`], a second process runs the controller. It starts, stops and is killed with
-//! the broker.
+//! The data directory outlives the process, so each implementation can take over the other's data.
+//! With [`Layout::Dedicated`], a second process runs the controller. That process starts, stops and
+//! is killed with the broker.
 
 use crate::admin::ask_at;
 use crate::connection::Connection;
@@ -75,8 +75,9 @@ pub struct NodeOptions {
     /// The network namespace to run the node in, if any. The node listens there on the address in
     /// `member`.
     pub space: Option<Namespace>,
-    /// Where the controller runs, unless `KELD_TEST_LAYOUT` overrides it. It does not apply to a node
-    /// that has a `member`, or whose properties set `node.id` or `process.roles`.
+    /// Whether the controller runs in the broker's process or in its own. `KELD_TEST_LAYOUT`
+    /// overrides this setting. It is ignored if the field `member` is set, or if the properties set
+    /// `node.id` or `process.roles`.
     pub layout: Layout,
     /// Lines of a dedicated controller's `server.properties` that differ from the broker's.
     pub controller_properties: Vec<(String, String)>,
@@ -90,7 +91,7 @@ impl NodeOptions {
         self
     }
 
-    /// Runs the controller in its own process.
+    /// Makes the node run its controller in a separate process from the broker.
     #[must_use]
     pub fn dedicated(self) -> Self {
         Self { layout: Layout::Dedicated, ..self }
@@ -143,7 +144,8 @@ impl TestNode {
         Ok(node)
     }
 
-    /// Writes a node's `server.properties` without formatting it.
+    /// Creates a test node and writes its `server.properties`, without formatting its storage or
+    /// starting it.
     pub fn prepared(broker: Broker, options: NodeOptions) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("keld-test-").tempdir()?;
         let mut node = Self {
@@ -202,8 +204,9 @@ impl TestNode {
         bail!("{:?}: no free port in {PORT_ATTEMPTS} attempts", self.broker)
     }
 
-    /// Waits until the spawned process responds. If another process took one of its ports, picks
-    /// new ports and returns `false`.
+    /// Waits until the spawned node responds, and returns `true`. If the node failed because
+    /// another process took one of its ports, picks new ports and returns `false`, so that the
+    /// caller can spawn it again.
     pub fn has_started(&mut self) -> Result<bool> {
         let Err(error) = self.wait_until_ready() else { return Ok(true) };
         self.kill();
@@ -464,7 +467,9 @@ impl TestNode {
         fs::read_to_string(self.output_file()).unwrap_or_default()
     }
 
-    /// The path of the dedicated controller's `properties` file, `data` directory or output (`txt`).
+    /// Returns the path `controller.<extension>` in the node's directory. The dedicated controller
+    /// uses `properties` for its configuration, `data` for its data directory and `txt` for its
+    /// output.
     fn controller_file(&self, extension: &str) -> PathBuf {
         self.directory.path().join(format!("controller.{extension}"))
     }

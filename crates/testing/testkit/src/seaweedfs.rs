@@ -82,7 +82,8 @@ impl SeaweedFs {
         Ok(server)
     }
 
-    /// The broker options that select `prefix` in the bucket.
+    /// Returns the broker options that store tiered data on this SeaweedFS server, under `prefix`
+    /// in its bucket.
     pub fn options(&self, prefix: &str) -> Vec<(&'static str, String)> {
         vec![
             ("keld.remote.location", format!("s3://{BUCKET}/{prefix}")),
@@ -92,7 +93,8 @@ impl SeaweedFs {
         ]
     }
 
-    /// Writes a file through the filer, which creates the bucket and its first volume.
+    /// Writes a file through the SeaweedFS filer's HTTP API. This creates the bucket and its first
+    /// storage volume.
     fn probe(&self) -> Result<()> {
         TcpStream::connect((Ipv4Addr::LOCALHOST, self.s3_port))?;
         let mut filer = TcpStream::connect((Ipv4Addr::LOCALHOST, self.filer_port))?;

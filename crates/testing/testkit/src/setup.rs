@@ -506,7 +506,8 @@ pub fn seaweedfs() -> Result<Option<PathBuf>> {
     from_path_or_conda("weed", "seaweedfs")
 }
 
-/// Finds the program `name`, or installs the packages that `tests/<package>.txt` lists.
+/// Returns the path of the program `name` from `PATH`. If it is not there, installs the conda
+/// packages listed in `tests/<package>.txt`. Returns `None` if `micromamba` is missing too.
 fn from_path_or_conda(name: &str, package: &str) -> Result<Option<PathBuf>> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let program = |name: &str| {

@@ -31,7 +31,8 @@ fn create(topics: Vec<CreatableTopic>) -> Command {
     Command::CreateTopics(CreateTopicsRequest { topics, ..Default::default() })
 }
 
-/// The name, error code and message of each topic, in response order.
+/// Returns the name, error code and error message of each topic in a CreateTopics response, in
+/// order.
 fn results(decision: &Decision) -> Vec<(String, ErrorCode, String)> {
     match &decision.reply {
         Reply::CreateTopics(response) => response

@@ -36,8 +36,9 @@ pub(crate) fn assign_shared(
     assigned
 }
 
-/// Spreads the partitions in `places` evenly over some members of a share group. `takers` lists
-/// those members as indexes into `readers`. Every partition gets the same number of members.
+/// Distributes the partitions in `places` evenly over a subset of a share group's members, and adds
+/// them to `assigned`. `readers` holds all members, and `takers` holds the indexes of that subset.
+/// Every partition gets the same number of members.
 fn distribute(
     readers: &[Subscriber<'_>],
     takers: &[usize],

@@ -1,4 +1,4 @@
-//! Properties of the assignors for varied members and topics.
+//! Property tests of the partition assignors, with varied members and topics.
 
 use super::{Assignment, Assignor, Subscriber};
 use keld_types::{PartitionIndex, TopicId, Uuid};

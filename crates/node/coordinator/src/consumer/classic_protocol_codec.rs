@@ -2,7 +2,7 @@
 
 use super::member::OwnedPartitions;
 use crate::assignor::Assignment;
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use crate::record::{decode, encode, value_version};
 use bytes::Bytes;
 use keld_types::PartitionIndex;

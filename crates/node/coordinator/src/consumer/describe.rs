@@ -3,7 +3,7 @@
 use super::ConsumerGroup;
 use super::member::Member;
 use crate::assignor::{Assignment, Assignor};
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use keld_types::{GroupId, MemberId, PartitionIndex, TopicId};
 use keld_wire::Str;
 use keld_wire::messages::consumer_group_describe_response::{

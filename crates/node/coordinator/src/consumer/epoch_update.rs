@@ -10,7 +10,7 @@ use super::regex_subscription::{Pattern, compile, match_topics};
 use super::request_context::GroupError;
 use super::target_assignment::preferred;
 use crate::assignor::Assignment;
-use crate::cluster::topics_hash;
+use crate::cluster_metadata::topics_hash;
 use crate::record::CoordinatorRecord;
 use crate::request::RequestContext;
 use keld_types::{ErrorCode, MemberId, TopicName};

@@ -12,7 +12,7 @@ use super::record::{self, AssignmentEpoch, ConsumerRecord, GroupEpoch};
 use super::request_context::GroupContext;
 use crate::assignor::Assignment;
 use crate::classic::{ClassicGroup, Member as ClassicGroupMember};
-use crate::cluster::{Cluster, topics_hash};
+use crate::cluster_metadata::{Cluster, topics_hash};
 use crate::record::{CoordinatorRecord, group_metadata, group_tombstone};
 use keld_types::{GroupId, MemberId, Offset, TopicName};
 use keld_wire::Str;
@@ -95,9 +95,10 @@ fn upgraded_member(
 }
 
 impl GroupContext<'_> {
-    /// Builds the records that convert this consumer group to a classic group after a static
-    /// classic-protocol member has replaced another member. `records` holds that replacement, which
-    /// is not applied to the group yet.
+    /// Builds the records that convert this consumer group to a classic group, when a static member
+    /// that uses the classic protocol replaces another member. `records` are the log records of
+    /// that replacement, which have not been applied to the group yet. Returns `None` if the group
+    /// cannot be converted.
     pub(super) fn downgrade_after(
         &self,
         records: &[CoordinatorRecord],

@@ -4,7 +4,7 @@
 //! DFA. A regex whose DFA grows with nearly every name is abandoned, because it could block all
 //! groups for minutes.
 
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use keld_types::TopicName;
 use regex::RegexBuilder;
 use regex_automata::hybrid::dfa::{Cache, DFA};

@@ -1,7 +1,7 @@
 //! The read-only context in which a consumer group request is evaluated.
 
 use super::ConsumerGroup;
-use crate::cluster::{Cluster, GroupSettings};
+use crate::cluster_metadata::{Cluster, GroupSettings};
 use crate::config::CoordinatorConfig;
 use crate::current_time::Now;
 use keld_types::{ErrorCode, GroupId, MemberId};

@@ -2,7 +2,7 @@
 
 use super::GroupShard;
 use crate::classic::{join_error, sync_error};
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use crate::consumer::{
     ConsumerGroup, ConsumerRecord, GroupContext, GroupError, Outcome, Revocation, upgraded,
     validate,

@@ -115,7 +115,8 @@ impl GroupShard {
         self.step(now)
     }
 
-    /// The epoch of a share group. It changes whenever the last member leaves.
+    /// Returns a share group's epoch, or `None` if the group does not exist. The epoch always
+    /// changes when the last member leaves.
     pub fn share_group_epoch(&self, group: &GroupId) -> Option<i32> {
         self.share.get(group).map(crate::share::ShareGroup::group_epoch)
     }

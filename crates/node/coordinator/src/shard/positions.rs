@@ -12,7 +12,7 @@ pub struct GroupPositions {
     pub group_type: &'static str,
     /// The number of members.
     pub members: usize,
-    /// The topics, without deleted ones.
+    /// The group's committed offsets for each topic. Deleted topics are omitted.
     pub topics: Vec<TopicPositions>,
 }
 

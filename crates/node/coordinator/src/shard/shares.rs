@@ -5,7 +5,7 @@
 //! the result.
 
 use super::GroupShard;
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use crate::consumer::GroupError;
 use crate::current_time::Now;
 use crate::record::CoordinatorRecord;

@@ -1,7 +1,7 @@
 //! Routes requests to streams groups and manages their members' timers.
 
 use super::GroupShard;
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use crate::consumer::GroupError;
 use crate::current_time::Now;
 use crate::record::{self, CoordinatorRecord};

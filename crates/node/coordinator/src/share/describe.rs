@@ -1,7 +1,7 @@
 //! ListGroups and ShareGroupDescribe for share groups.
 
 use super::ShareGroup;
-use crate::cluster::Cluster;
+use crate::cluster_metadata::Cluster;
 use keld_types::GroupId;
 use keld_wire::Str;
 use keld_wire::messages::share_group_describe_response::{

@@ -60,7 +60,7 @@ impl MemberMetadata {
     }
 }
 
-/// A member's epoch and current assignment.
+/// A share group member's epoch and current assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Current {
     pub(super) epoch: i32,

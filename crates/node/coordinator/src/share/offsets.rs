@@ -1,5 +1,6 @@
-//! Alters and deletes a share group's offsets. The share coordinator stores them, so this builds
-//! its requests and the group records written before and after.
+//! Alters and deletes a share group's offsets. The share coordinator stores these offsets, so this
+//! module builds the requests to it. It also builds the group's log records that are written before
+//! and after each request.
 
 use super::initialized_partitions::{ByTopic, Partitions, StatePartitions, add};
 use super::record;
@@ -30,8 +31,8 @@ const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 pub(crate) struct OffsetAlteration {
     /// The `__consumer_offsets` records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The per-topic entries of the AlterShareGroupOffsets response, valid if the share coordinator
-    /// succeeds.
+    /// The per-topic entries of the AlterShareGroupOffsets response. They apply only if the share
+    /// coordinator then stores the new start offsets successfully.
     pub(crate) topics: Vec<AlterShareGroupOffsetsResponseTopic>,
     /// The request that sets the share partitions' new start offsets. It is sent to the share
     /// coordinator once the group's log records are committed.

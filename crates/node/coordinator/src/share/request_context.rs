@@ -2,7 +2,7 @@
 
 use super::ShareGroup;
 use super::member::MemberMetadata;
-use crate::cluster::{Cluster, GroupSettings, topics_hash};
+use crate::cluster_metadata::{Cluster, GroupSettings, topics_hash};
 use crate::config::CoordinatorConfig;
 use crate::consumer::GroupError;
 use crate::current_time::Now;

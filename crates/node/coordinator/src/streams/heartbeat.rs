@@ -41,7 +41,8 @@ pub(crate) struct Outcome {
     pub(crate) topics: Vec<CreatableTopic>,
     /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The group's updated in-memory state.
+    /// The streams group's in-memory state that is not stored in the log, as updated by this
+    /// heartbeat.
     pub(crate) soft_state: SoftState,
     /// Whether to start the initial rebalance delay, because the group was empty.
     pub(crate) begins_delay: bool,

@@ -53,8 +53,9 @@ pub(crate) struct GroupEpoch {
     pub(crate) validated_topology: i32,
     /// The names and values of the group configs that the last task assignment used.
     pub(crate) configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// Two topology epochs: that of the last description that Kafka's topology description plugin
-    /// stored, and that of the last one it failed to store. Each is -1 if there is none.
+    /// Two topology epochs that Kafka's topology description plugin records. The first is the last
+    /// epoch whose description was stored. The second is the last epoch whose description could not
+    /// be stored. Each is -1 if there is none.
     pub(crate) descriptions: (i32, i32),
 }
 

@@ -1,7 +1,7 @@
 //! The read-only context in which a streams group request is evaluated.
 
 use super::StreamsGroup;
-use crate::cluster::{Cluster, StreamsSettings};
+use crate::cluster_metadata::{Cluster, StreamsSettings};
 use crate::consumer::GroupError;
 use crate::current_time::Now;
 use keld_types::{ErrorCode, GroupId, MemberId};

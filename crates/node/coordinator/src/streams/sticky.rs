@@ -44,9 +44,9 @@ fn tasks_of(
     tasks.collect()
 }
 
-/// The numbers of tasks and group members that the assignor still has to balance. Their ratio,
-/// rounded up, is the maximum number of tasks per member. A member that reaches the maximum is
-/// subtracted along with its tasks.
+/// Tracks the limit on tasks per member during assignment. The limit is the number of remaining
+/// tasks divided by the number of remaining members, rounded up. A member that reaches the limit is
+/// removed from both counts, along with its tasks.
 #[derive(Debug)]
 struct Quota {
     tasks: usize,
@@ -58,8 +58,8 @@ impl Quota {
         if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) }
     }
 
-    /// Records that a group member now has `count` tasks. If the member has reached the maximum per
-    /// member, it and its tasks are subtracted from those that remain to be balanced.
+    /// Records that a group member now has `count` tasks. If that reaches the limit per member, the
+    /// member and its tasks are excluded when the limit for the other members is computed.
     fn filled(&mut self, count: usize) {
         if count == self.each() {
             self.members = self.members.saturating_sub(1);

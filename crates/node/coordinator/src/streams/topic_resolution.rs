@@ -6,7 +6,7 @@
 //! per task.
 
 use super::topology::{Topics as _, Topology, inputs};
-use crate::cluster::{Cluster, topics_hash};
+use crate::cluster_metadata::{Cluster, topics_hash};
 use crate::consumer::GroupError;
 use keld_types::ErrorCode;
 use keld_wire::Str;

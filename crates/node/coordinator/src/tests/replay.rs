@@ -388,7 +388,8 @@ fn placed(place: usize) -> (TopicName, PartitionIndex) {
 }
 
 /// Asserts that the running coordinator's state equals the state rebuilt by replaying its log, with
-/// and without compaction.
+/// and without compaction. The first `prefix` entries are compacted, and `horizon` says whether
+/// that removes tombstones and transaction markers.
 fn check(world: &World, prefix: usize, horizon: Horizon) {
     let unsettled = world.shard.unsettled();
     let live = world.shard.digest(&unsettled);

@@ -33,9 +33,9 @@ impl Deadlines {
         }
     }
 
-    /// The monotonic time of the next periodic check. The check for timed-out transactions counts
-    /// only if `has_ongoing` is set, and the check for expired transactional IDs only if `has_any`
-    /// is set.
+    /// Returns the monotonic time of the next periodic check. The check for timed-out transactions
+    /// is considered only if there are ongoing transactions (`has_ongoing`). The check for expired
+    /// transactional IDs is considered only if any ID exists (`has_any`).
     pub(super) fn earliest(&self, has_ongoing: bool, has_any: bool) -> Option<Duration> {
         let timeouts = has_ongoing.then_some(self.timeouts);
         timeouts.into_iter().chain(has_any.then_some(self.expirations)).min()

@@ -1,4 +1,4 @@
-//! Each record that is given up yields one dead-letter record.
+//! Tests that each record whose delivery is abandoned produces exactly one dead-letter record.
 
 use super::{RULES, batch};
 use crate::acquire::{AcquireRequest, BatchPayload};

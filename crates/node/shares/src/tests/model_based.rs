@@ -71,13 +71,15 @@ struct Model {
     log_start: i64,
     store: Store,
     write: Option<Write>,
-    /// The member that believes it holds each offset, and until when.
+    /// For each acquired offset, the member that believes it holds the acquisition lock, and the
+    /// time at which the lock expires.
     held: BTreeMap<Offset, (MemberId, Duration)>,
     deliveries: BTreeMap<Offset, i16>,
     /// The acknowledgements that members have sent and that are not answered yet, each with the
     /// state write that it waits for.
     said: Vec<(WriteTicket, Offset, AcknowledgeType)>,
-    /// Offsets that must never be delivered again.
+    /// The offsets whose acknowledgement was confirmed to a member. They must never be delivered
+    /// again.
     confirmed: BTreeSet<Offset>,
     /// Offsets that a member acknowledged as finished, whether or not that was persisted.
     finished: BTreeSet<Offset>,
@@ -256,7 +258,7 @@ impl Model {
         }
     }
 
-    /// One member consumes all remaining records.
+    /// Lets one member consume all remaining records of the share partition.
     fn drain(&mut self) {
         let last = member(9);
         for _ in 0..10_000 {

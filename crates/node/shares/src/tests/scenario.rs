@@ -246,7 +246,8 @@ impl Runner {
         self.take_dead_letters()
     }
 
-    /// Loads a given persisted state, written as `first-last:state×deliveries`.
+    /// Runs the scenario command that loads the share partition from a persisted state. Each
+    /// argument describes one offset range as `first-last:state×deliveries`.
     fn stored(&mut self, command: &ParsedCommand<'_>) -> String {
         let start = Offset::new(command.number("start").expect("a start"));
         let batches = command.words.iter().map(|word| {

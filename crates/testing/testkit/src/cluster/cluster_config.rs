@@ -96,9 +96,12 @@ impl ClusterPlan {
         self
     }
 
-    /// Sets the layout, unless `KELD_TEST_LAYOUT` overrides it. [`Layout::Dedicated`] turns a
-    /// cluster of combined nodes into brokers with the same IDs, and adds up to three controllers
-    /// after them. A plan that assigns roles itself or has a dynamic quorum is not changed.
+    /// Sets whether controllers run in the brokers' processes or in their own. `KELD_TEST_LAYOUT`
+    /// overrides this setting.
+    ///
+    /// With [`Layout::Dedicated`], the combined nodes become brokers and keep their IDs. Up to
+    /// three controllers are added with the next IDs. A plan that assigns roles itself or has a
+    /// dynamic quorum is not changed.
     #[must_use]
     pub fn with_layout(self, layout: Layout) -> Self {
         Self { layout, ..self }

@@ -10,9 +10,9 @@ use std::net::Ipv4Addr;
 pub(super) enum Route {
     /// The node is reached through one TCP proxy for each of its listeners.
     Proxies {
-        /// The broker listener's proxy.
+        /// The TCP proxy in front of the node's broker listener.
         brokers: Proxy,
-        /// The controller listener's proxy.
+        /// The TCP proxy in front of the node's controller listener.
         controllers: Proxy,
     },
     /// The node is reached directly, at the address of its network namespace.
@@ -71,8 +71,8 @@ impl Route {
         }
     }
 
-    /// Disconnects the proxies from the node's ports after it exits, because another process may be
-    /// given those ports.
+    /// Makes the proxies stop forwarding to the node's ports after the node exits, because another
+    /// process may be given those ports.
     pub(super) fn forget_ports(&self) {
         self.set_targets(0, 0);
     }

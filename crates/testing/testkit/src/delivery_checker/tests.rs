@@ -33,7 +33,8 @@ fn good() -> History {
     history
 }
 
-/// Returns the violations found after applying `change` to both consumers' records.
+/// Applies `change` to the records that both consumers received in a valid history, and returns the
+/// delivery violations that the checker then reports for one consumer.
 fn found(change: impl Fn(&mut Vec<Received>)) -> Vec<Violation> {
     let mut history = good();
     history.readings.iter_mut().for_each(|reading| change(&mut reading.records));

@@ -65,7 +65,8 @@ fn stock_clients_are_let_in_and_refused() {
     assert!(left.contains("User:eve") && !left.contains("ANONYMOUS"), "{left}");
 }
 
-/// A KIP-848 consumer that was assigned a topic that it may not describe would receive nothing.
+/// Tests that a regex subscription skips a topic that the consumer may not describe. If a KIP-848
+/// consumer were assigned that topic, it would receive no records at all.
 fn a_pattern_subscription_skips_the_denied_topic(node: &TestNode, java: &mut Driver) {
     let notes = node.directory().join("notes");
     let member =

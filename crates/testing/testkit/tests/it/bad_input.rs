@@ -1,5 +1,6 @@
-//! Bad input over real sockets, directories and command lines gives a specific error, and the next
-//! valid request succeeds. `differential/hostile.rs` compares malformed frames with Kafka.
+//! Tests bad input in network requests, data directories and command lines. Each must give a
+//! specific error, and the next valid request must succeed. `differential/malformed.rs` compares
+//! malformed frames with Kafka.
 
 use crate::raw_requests;
 use crate::support::{numbered, produce, read, start, unique};

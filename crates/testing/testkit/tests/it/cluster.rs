@@ -9,6 +9,7 @@ mod cpu_starvation;
 mod crashes;
 mod disk_faults;
 mod five_nodes;
+mod kafka_admin_tools;
 mod link_promotion;
 mod links;
 mod mixed_with_kafka;
@@ -20,7 +21,6 @@ mod reassignment_crashes;
 mod rejected_nodes;
 mod self_balancing;
 mod shares;
-mod tools;
 
 use crate::support::unique;
 use keld_testkit::{

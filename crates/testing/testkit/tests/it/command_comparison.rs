@@ -1,4 +1,4 @@
-//! Command steps that run on two implementations, so that their output can be compared.
+//! Command lines that tests run with both Kafka's and Keld's tools in order to compare the output.
 
 use keld_testkit::{ToolOutput, eventually};
 

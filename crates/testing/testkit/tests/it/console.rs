@@ -531,7 +531,8 @@ fn rejects_cross_site_requests(address: &str) {
     assert!(status.contains("200") && told.contains("orders"), "{status} {told}");
 }
 
-/// Starts, stops and restarts a reassignment of partitions that are all on one broker.
+/// Tests the web console by starting, stopping and restarting a reassignment of a topic whose
+/// partitions are all on one broker.
 fn rebalance(visitor: &mut Visitor, bootstrap: &str, ports: &[u16]) {
     let has_lag = |port: &u16| {
         let request = format!("GET /metrics/kafka HTTP/1.0\r\nHost: 127.0.0.1:{port}");

@@ -52,7 +52,8 @@ fn create(node: &TestNode, topic: &str) {
     }
 }
 
-/// Sends one record after the other with acks=all until the node is gone.
+/// Produces records one at a time with `acks=all` until the node is killed, and returns those that
+/// were acknowledged.
 fn load(
     bootstrap: &str,
     topic: &str,

@@ -10,11 +10,11 @@ mod authentication;
 mod comparison_runner;
 mod configs;
 mod consumer_groups;
-mod drop_in;
 mod flatten_response;
 mod groups;
 mod known_differences;
 mod malformed;
+mod migration_compatibility;
 mod random_sequences;
 mod records;
 mod removed_options;
@@ -29,7 +29,8 @@ use keld_testkit::Layout;
 const REQUESTS_MIN: usize = 3000;
 /// The minimum number of requests that the authorization test must send to both Kafka and Keld.
 const RIGHTS_REQUESTS_MIN: usize = 200;
-/// The minimum number of requests that the test of dedicated controllers must send to both.
+/// The minimum number of requests that the test of dedicated controllers must send to both Kafka
+/// and Keld.
 const ADMIN_REQUESTS_MIN: usize = 450;
 
 const DIFFERENCES: &str = include_str!("differential/differences.txt");
@@ -48,7 +49,7 @@ fn keld_answers_as_kafka_does() {
     admin::run(&mut pair);
     malformed::run(&mut pair);
     acls::without_authorizer(&mut pair);
-    drop_in::static_rollback(&mut pair);
+    migration_compatibility::static_rollback(&mut pair);
     check(&pair.finish(), REQUESTS_MIN);
 }
 
@@ -57,7 +58,7 @@ fn keld_answers_as_kafka_does() {
 fn keld_is_administered_as_kafka_is_with_a_dedicated_controller() {
     let mut pair = Pair::start(&[], [Layout::Dedicated; 2], DIFFERENCES);
     topics::run(&mut pair);
-    drop_in::create_records_topic(&mut pair);
+    migration_compatibility::create_records_topic(&mut pair);
     configs::run(&mut pair);
     admin::run(&mut pair);
     // `keld_answers_as_kafka_does` checks that every listed difference occurs.
@@ -81,7 +82,7 @@ fn keld_refuses_as_kafka_does() {
     );
     acls::run(&mut pair);
     authentication::run(&mut pair);
-    drop_in::run(&mut pair);
+    migration_compatibility::run(&mut pair);
     check(&pair.finish(), RIGHTS_REQUESTS_MIN);
 }
 

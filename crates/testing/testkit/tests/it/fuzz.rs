@@ -69,7 +69,7 @@ fn fuzz(what: &str, samples: &[Vec<u8>], read: impl Fn(&[u8]) -> bool) {
     fuzz_times(cases(), what, samples, read);
 }
 
-/// Like `fuzz`, with an explicit case count.
+/// Fuzzes the parser `read` like `fuzz`, but with exactly `count` mutated inputs.
 fn fuzz_times(count: u64, what: &str, samples: &[Vec<u8>], read: impl Fn(&[u8]) -> bool) {
     assert!(samples.iter().any(|sample| read(sample)), "{what}: no sample is good");
     let mut refused = 0;

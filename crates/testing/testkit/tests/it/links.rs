@@ -33,7 +33,8 @@ pub(crate) fn alone_with(id: &str, options: NodeOptions) -> TestNode {
     started().unwrap_or_else(|error| panic!("start: {error:#}"))
 }
 
-/// Runs a shell script with `keld` on the path and returns its output.
+/// Runs the shell script `lines` with `keld` on the `PATH`, and returns its standard output.
+/// `addresses` holds the names and values of environment variables to set.
 #[track_caller]
 pub(crate) fn shell(lines: &str, addresses: &[(&str, &str)]) -> String {
     let binary = setup::keld_binary().unwrap_or_else(|error| panic!("{error:#}"));
@@ -114,7 +115,8 @@ fn until_equal(one: &TestNode, other: &TestNode, topic: &str, partitions: i32) {
     until_same((one, topic), (other, topic), partitions);
 }
 
-/// Waits until two topics have the same bytes.
+/// Waits until each partition of `topic` on one cluster is byte-identical to the same partition of
+/// `mirror` on the other.
 #[track_caller]
 pub(crate) fn until_same(
     (one, topic): (&TestNode, &str),

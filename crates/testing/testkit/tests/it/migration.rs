@@ -144,7 +144,8 @@ fn ids(driver: &mut Driver, world: &World) -> Vec<Value> {
         .collect()
 }
 
-/// Produces until the node is killed in the middle; returns what was acknowledged before.
+/// Kills the node while a producer is writing. Returns the topic and the records that were
+/// acknowledged before the kill.
 #[expect(clippy::disallowed_methods, reason = "the load runs beside the test, on real nodes")]
 fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Value>) {
     let topic = unique("load");
@@ -173,7 +174,8 @@ fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Val
     (topic, sent)
 }
 
-/// Appends zeros to the topic's active log segment, as a busy node of format version 2 left them.
+/// Appends zeros to the topic's active log segment. This reproduces the files that a busy Keld node
+/// left behind in data format version 2.
 fn end_in_zeros(node: &TestNode, topic: &str) {
     let files = fs::read_dir(node.log_dir().join(format!("{topic}-0"))).expect("the partition");
     let paths = files.map(|file| file.expect("a file").path());

@@ -69,7 +69,8 @@ fn certify(folder: &Path) -> PathBuf {
     certs
 }
 
-/// Starts a TLS proxy for a plaintext server, and returns its address.
+/// Starts a TLS-terminating proxy in front of the plaintext server on `port`, using `node.pem` from
+/// `certs`. Returns the proxy's process and address.
 fn protect(port: &str, certs: &Path) -> (Killed, String) {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let mut command = Command::new(python);

@@ -21,8 +21,9 @@ struct Quorum {
 }
 
 impl Quorum {
-    /// Prepares controller nodes that know each other's addresses, without formatting their
-    /// storage.
+    /// Creates one controller node for each entry of `kinds`, without formatting its storage. Each
+    /// node gets the addresses of all nodes in the config `property`. With `is_voter_list`, the
+    /// addresses have the form `id@host:port`.
     fn prepared(kinds: &[Broker], property: &str, is_voter_list: bool) -> Self {
         let tools = Tools::start().unwrap_or_else(|error| panic!("start the tools: {error:#}"));
         let prepare = |kind: &Broker| TestNode::prepared(*kind, NodeOptions::default());
@@ -110,7 +111,8 @@ impl Quorum {
         self.tools.run(main, &arguments, "")
     }
 
-    /// Repeats a tool until its output satisfies `wanted`.
+    /// Runs the Kafka tool with the main class `main` and the arguments `line` repeatedly, until it
+    /// succeeds and its output satisfies `wanted`.
     #[track_caller]
     fn until(&mut self, main: &str, line: &str, wanted: impl Fn(&str) -> bool) -> String {
         eventually_within(line, TIMEOUT, || {
@@ -237,7 +239,7 @@ impl Quorum {
     }
 }
 
-/// The directory ID of an initial voter.
+/// Returns the metadata log directory ID that the test gives to the initial quorum voter `id`.
 fn first_directory(id: usize) -> String {
     format!("{id}L6g3nShT-eMCtK--X86sw")
 }

@@ -31,7 +31,8 @@ fn call(address: &str, method: &str, path: &str, kind: &str, body: &Value) -> (u
     (code, serde_json::from_str(&response).unwrap_or(Value::Null))
 }
 
-/// Reads `count` server-sent events after `last`, and returns the ID and data of each.
+/// Reads `count` server-sent events from `path`, resuming after the event ID `last` if given.
+/// Returns the ID and data of each event.
 fn events(address: &str, path: &str, last: Option<&str>, count: usize) -> Vec<(String, Value)> {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set");

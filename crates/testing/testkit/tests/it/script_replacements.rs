@@ -84,7 +84,8 @@ enum Compare {
     /// Later lines hold help text, a Java stack trace or a hint from Keld. If Kafka prints only a
     /// Java exception, Keld may omit the class name or print its hint.
     Message,
-    /// Like [`Message`](Self::Message), ignoring word order, because Kafka prints an unordered set.
+    /// Compares the outputs like [`Message`](Self::Message), but ignores word order, because Kafka
+    /// prints an unordered set.
     Words,
     /// Compares the exit status and standard output, ignoring line order. Standard error is
     /// skipped, because Kafka logs there.
@@ -672,7 +673,9 @@ fn programs(folder: &Path) -> [Program; 2] {
     [Program::Kafka(tools), Program::Keld(folder.to_owned())]
 }
 
-/// Removes the parts of the output that depend on the node, the time or the implementation.
+/// Normalizes a tool's output for comparison by masking the parts that depend on the node, the time
+/// or the implementation. `letter` is the suffix that makes this implementation's resource names
+/// unique. It is replaced by `N`.
 fn normal(node: &TestNode, letter: &str, output: &ToolOutput) -> ToolOutput {
     let clean = |text: &str| {
         let directory = node.directory().to_string_lossy();

@@ -17,7 +17,7 @@ mod internal_clients;
 mod internal_topics;
 mod jwks;
 mod kerberos;
-mod keystore_forms;
+mod keystore_formats;
 mod links;
 mod misconfiguration;
 mod overload;

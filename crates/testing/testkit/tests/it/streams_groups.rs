@@ -74,7 +74,8 @@ impl Application {
         }
     }
 
-    /// Waits until each word is counted as often as it was written.
+    /// Waits until the word count application reports, for each word, the number of times that the
+    /// test produced it.
     fn is_counted(&mut self, driver: &mut Driver) {
         let text = |value: &Value| {
             let bytes = from_hex(value.as_str().expect("a value")).expect("hexadecimal");

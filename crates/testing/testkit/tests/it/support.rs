@@ -90,7 +90,8 @@ pub(crate) fn produce(
     offsets(&done)
 }
 
-/// The offsets in the result of `produce`.
+/// Extracts the acknowledged offsets from a client test program's JSON response to the `produce`
+/// command.
 pub(crate) fn offsets(done: &Value) -> Vec<i64> {
     done["offsets"].as_array().expect("offsets").iter().filter_map(Value::as_i64).collect()
 }

@@ -5,5 +5,5 @@ mod faults;
 mod fixture;
 mod kafka;
 mod lifecycle;
-mod reports;
 mod restore;
+mod status_output;

@@ -79,8 +79,8 @@ impl World {
         ReplyToken::new(self.next_token)
     }
 
-    /// Sends the replies and appends the records of `step`, as the broker does for a real
-    /// coordinator.
+    /// Processes the coordinator's output `step` as the broker would: delivers its replies and
+    /// appends its records to the simulated log.
     fn drive(&mut self, mut step: ShareStateStep) {
         loop {
             self.replies.extend(step.replies);

@@ -73,7 +73,8 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A request that awaits its reply.
+/// A request that the test has sent to the share coordinator and that has no reply yet: its group,
+/// partition and operation.
 type Open = (&'static str, TopicIdPartition, ShareStateOperation);
 
 #[derive(Default)]

@@ -17,7 +17,8 @@ const DYNAMIC: usize = 2;
 pub(super) struct HeartbeatFields {
     /// Whether the simulated consumer's heartbeat lists the partitions that it owns.
     pub(super) owned: bool,
-    /// The subscription to send, if any, as a bit mask that selects topics and a regex.
+    /// The subscription to put in the heartbeat, as a bit mask whose bits select test topics and a
+    /// regex. `None` omits the subscription.
     pub(super) reads: Option<u8>,
 }
 

@@ -93,8 +93,8 @@ impl World {
         token
     }
 
-    /// Sends the replies and appends the records of `step`, as the broker does for a real
-    /// coordinator.
+    /// Processes the coordinator's output `step` as the broker would: delivers its replies and
+    /// appends its records to the simulated log.
     pub(super) fn drive(&mut self, step: TransactionStep) {
         self.drive_one(step);
         while self.runner.is_none() {

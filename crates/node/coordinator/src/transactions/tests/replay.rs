@@ -56,7 +56,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A request that awaits its reply.
+/// A request that the test has sent to the transaction coordinator and that has no reply yet.
 #[derive(Clone, Copy, Debug)]
 enum Open {
     Initialize { name: usize, expected: Option<Producer> },
@@ -71,8 +71,8 @@ struct History {
     /// Every producer ID and epoch returned for each transactional ID, in order.
     told: [Vec<Producer>; 3],
     /// The outcome that the coordinator confirmed to each producer that ended a transaction: `true`
-    /// for a commit, `false` for an abort. The key is the index of the transactional ID, and the
-    /// producer.
+    /// for a commit, `false` for an abort. Each key is a pair of the transactional ID's index in
+    /// the test and the producer's ID and epoch.
     promised: BTreeMap<(usize, Producer), bool>,
     /// Whether each transaction committed (`true`) or aborted. The key is the transactional ID, and
     /// the producer ID and epoch in the transaction's markers.
@@ -243,7 +243,8 @@ impl History {
 }
 
 /// Asserts that the running coordinator's state equals the state rebuilt by replaying its log, with
-/// and without compaction.
+/// and without compaction. The first `prefix` records are compacted, and `drops_tombstones` says
+/// whether that removes tombstones.
 fn check(world: &World, prefix: usize, drops_tombstones: bool) {
     let live = digest(&world.shard);
     assert_eq!(live, digest(&world.load(&world.log)), "replay differs");

@@ -37,7 +37,7 @@ fn a_disk_fills_up_and_has_space_again() {
     stage.finish();
 }
 
-/// The last segment of a partition.
+/// Returns the path of the newest `.log` segment file in the partition directory `folder`.
 fn last_segment(folder: &Path) -> PathBuf {
     let entries = fs::read_dir(folder).expect("a directory").flatten().map(|entry| entry.path());
     let mut segments: Vec<PathBuf> = entries

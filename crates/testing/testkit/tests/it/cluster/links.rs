@@ -1,4 +1,4 @@
-//! Mirrors on several brokers, whose leaders are killed while records arrive.
+//! Tests mirror topics on a multi-broker cluster, killing partition leaders while records arrive.
 
 use super::{ok, share};
 use crate::links::{alone, link_at, shell, stored};
@@ -61,7 +61,8 @@ fn mirrors_go_on_while_their_leaders_die() {
     assert_eq!(own, [200], "behind four rounds of fifty");
 }
 
-/// Waits until the link's description contains `words`.
+/// Waits until the output of `keld link describe` for the cluster link `link` contains `words`.
+/// `at` is the broker address to query.
 #[track_caller]
 fn until_told(link: &str, at: &str, words: &str) {
     eventually(&format!("it is told that {words}"), || {

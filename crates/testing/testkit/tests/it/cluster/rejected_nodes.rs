@@ -1,4 +1,5 @@
-//! Nodes that must not join: they report the reason and exit, and the cluster is unaffected.
+//! Tests nodes that the cluster must reject. They must report the reason and exit, without
+//! affecting the cluster.
 
 use super::{Stage, ok};
 use keld_testkit::{Broker, CLUSTER_ID, ClusterPlan, NodePlan, Roles};

@@ -18,7 +18,8 @@ use std::time::Duration;
 /// The deadline of a whole rebalance.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// One controller and the brokers 2 to 4, whose balancer acts within seconds and on few bytes.
+/// Returns a plan for a cluster of one controller and brokers 2 to 4. Self-balancing is configured
+/// to react within seconds, even to an imbalance of a few bytes.
 fn quick_balancer() -> ClusterPlan {
     ClusterPlan::keld_with_dedicated_controller(3)
         .with("keld.balancer.interval.ms", "500")
@@ -64,7 +65,8 @@ fn await_status(cluster: &TestCluster, what: &str, wanted: impl Fn(&Value) -> bo
     })
 }
 
-/// Waits until the output of a command contains `text`, or no longer does.
+/// Repeats the `keld` command `words` until its output contains `text`. If `is_wanted` is false,
+/// waits until the output no longer contains it.
 #[track_caller]
 fn await_output(cluster: &TestCluster, words: &str, text: &str, is_wanted: bool) {
     eventually(&format!("`{words}` shows `{text}`: {is_wanted}"), || {
@@ -100,8 +102,8 @@ fn disk_use(cluster: &TestCluster, broker: i32) -> f64 {
     replica_sizes(cluster, broker).values().sum()
 }
 
-/// Waits until the balancer is idle, and disk use and leaders are within 10 % of even. Returns the
-/// bytes that it has copied so far.
+/// Waits until self-balancing is idle and each broker's disk use and leader count are within 10 %
+/// of the mean. Returns the number of bytes that the balancer has copied so far.
 #[track_caller]
 fn await_even(cluster: &TestCluster, brokers: &[i32], topics: &[&str]) -> f64 {
     eventually_within("the brokers are even", REBALANCE_TIMEOUT, || {
@@ -238,7 +240,8 @@ fn moves_are_advised_throttled_and_adopted_by_the_next_elected_broker() {
     the_replication_factor_is_changed(&cluster);
 }
 
-/// Needs the topic `lopsided` with one replica, and two brokers that can take replicas.
+/// Tests `keld topic set-replication-factor`. The topic `lopsided` must exist with one replica, and
+/// exactly two brokers must be able to take replicas.
 fn the_replication_factor_is_changed(cluster: &TestCluster) {
     let await_factor = |factor: usize| {
         cluster.await_partitions("the factor has changed", "lopsided", |state| {

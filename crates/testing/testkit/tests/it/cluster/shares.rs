@@ -1,4 +1,5 @@
-//! A share group whose partitions and state move to other brokers.
+//! Tests a share group while the leadership of its partitions and of its share coordinator state
+//! moves to other brokers.
 
 use super::{create, ok, share};
 use crate::support::unique;

@@ -1,4 +1,5 @@
-//! Checks the charts, the columns that need two samples, and the detection of overlapping content.
+//! Browser checks of the console's charts, and of the table columns that are computed from two
+//! metric samples. Also checks that the test harness detects overlapping page content.
 
 use keld_testkit::eventually;
 use serde_json::json;
@@ -6,7 +7,8 @@ use serde_json::json;
 use super::fixture::Target;
 use super::{Visitor, keld};
 
-/// Draws a chart with a gap in the middle, above the page.
+/// JavaScript that inserts a test chart above the console page's content. The chart's series has a
+/// missing value in the middle.
 const DRAW: &str = "import('./chart.js').then(({ chart }) => {
     const series = [{ label: 'Sample', values: [5, null, 1234] }];
     const times = [0, 600000, 1200000].map((ms) => 1700000000000 + ms);
@@ -73,7 +75,8 @@ fn gaps_are_unknown(visitor: &mut Visitor) {
     visitor.act("evaluate", json!({ "script": "document.querySelector('.chart').remove()" }));
 }
 
-/// Every screenshot checks for overlap, so that check must be able to fail.
+/// Tests that the check for overlapping page elements reports a deliberate overlap. Every
+/// screenshot relies on that check.
 fn overlap_is_detected(visitor: &mut Visitor) {
     visitor.go("brokers");
     visitor.see("Log directories");

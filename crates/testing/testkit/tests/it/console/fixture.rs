@@ -20,7 +20,8 @@ pub(super) struct Target<'a> {
     pub(super) is_keld: bool,
     /// The address of the plaintext listener.
     pub(super) bootstrap: String,
-    /// The plaintext address of the other cluster.
+    /// The plaintext bootstrap address of the cluster that is not under test: Kafka's when Keld is
+    /// checked, and Keld's when Kafka is.
     pub(super) other_bootstrap: String,
     /// The URL of the cluster's console.
     pub(super) url: String,
@@ -28,7 +29,8 @@ pub(super) struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// A name that differs between the clusters, such as that of a screenshot.
+    /// Appends `-keld` or `-kafka` to `stem`, so that names such as those of screenshots differ
+    /// between the two clusters under test.
     pub(super) fn named(&self, stem: &str) -> String {
         format!("{stem}-{}", if self.is_keld { "keld" } else { "kafka" })
     }
@@ -37,7 +39,7 @@ impl Target<'_> {
 /// A `keld console` process. Dropping it kills the process.
 pub(super) struct ConsoleProcess {
     child: Child,
-    /// The `host:port` that it listens on.
+    /// The `host:port` that the `keld console` process listens on.
     pub(super) address: String,
 }
 
@@ -85,15 +87,17 @@ pub(super) fn write_profile(home: &Path, name: &str, properties: &str) {
     fs::write(directory.join(format!("{name}.properties")), properties).expect("written");
 }
 
-/// The clusters that the browser checks share.
+/// The Keld and Kafka clusters that all browser checks of the web console share.
 pub(super) struct Fixture {
     pub(super) keld: TestNode,
     pub(super) kafka: TestNode,
-    /// Serves the profiles `kafka`, `prod` (the Keld node), `silent` and `wrong-password`.
+    /// The `keld console` process. It serves the connection profiles `kafka`, `prod` (the Keld
+    /// node), `silent` and `wrong-password`.
     pub(super) console: ConsoleProcess,
-    /// The directory of the profiles and certificates.
+    /// The temporary directory that holds the `keld` connection profiles and the TLS certificates.
     pub(super) home: TempDir,
-    /// The broker of the profile `silent`, which never responds.
+    /// A socket that listens but never responds. The connection profile `silent` uses it as its
+    /// broker.
     pub(super) silent: TcpListener,
 }
 
@@ -134,7 +138,8 @@ impl Fixture {
         Self { keld, kafka, console, home, silent }
     }
 
-    /// The Keld node with its own console, or the Kafka node through `keld console`.
+    /// Returns the cluster for a browser check. With `is_keld`, it is the Keld node and its
+    /// built-in console. Otherwise it is the Kafka node, viewed through `keld console`.
     pub(super) fn target(&self, is_keld: bool) -> Target<'_> {
         let (node, other, url) = match is_keld {
             true => (&self.keld, &self.kafka, console(&self.keld)),

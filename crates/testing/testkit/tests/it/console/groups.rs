@@ -85,7 +85,8 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     keld(bootstrap, &["topic", "delete", "reset-b"], "");
 }
 
-/// Commits offset 1 of `many-0` with OffsetCommit version 2.
+/// Commits offset 1 for partition 0 of the topic `many` on behalf of `group`, using OffsetCommit
+/// version 2.
 fn commit(connection: &mut Connection, group: &str) {
     let string = |text: &str| {
         let length = u16::try_from(text.len()).expect("short").to_be_bytes();

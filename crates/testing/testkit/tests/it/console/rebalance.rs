@@ -6,7 +6,8 @@ use serde_json::json;
 use super::fixture::{ConsoleProcess, Target};
 use super::{Visitor, keld};
 
-/// A cluster of one broker.
+/// Checks the web console's reassignments page on a single-broker cluster, which has nothing to
+/// balance.
 pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     visitor.go("moves");
     visitor.see("The cluster is balanced");
@@ -38,7 +39,7 @@ fn create_lopsided(cluster: &TestCluster, topic: &str) {
     }
 }
 
-/// Waits until broker 1 has lost some of a topic's partitions.
+/// Waits until at least one partition of `topic` has been reassigned away from broker 1.
 fn await_spread(cluster: &TestCluster, topic: &str) {
     keld_testkit::eventually("the topic is spread", || {
         let states = cluster.partitions(topic).map_err(|error| error.to_string())?;

@@ -14,7 +14,8 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     schemas_are_decoded(visitor, target);
 }
 
-/// Both clusters use the registry of the Keld node.
+/// Tests that the web console decodes Avro records with their registered schema. The Kafka cluster
+/// and the Keld cluster both use the Keld node's Schema Registry.
 fn schemas_are_decoded(visitor: &mut Visitor, target: &Target<'_>) {
     let bootstrap = &target.bootstrap;
     let registry = if target.is_keld { bootstrap } else { &target.other_bootstrap };

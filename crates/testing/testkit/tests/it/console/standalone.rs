@@ -11,7 +11,7 @@ use super::fixture::{ConsoleProcess, Fixture, PASSWORD, keld_at, write_profile};
 use super::{Visitor, ask, keld};
 use crate::registry::{call, registry};
 
-/// The header for `anna:secret`.
+/// The HTTP Basic `Authorization` header line for the user `anna` with the password `secret`.
 const ANNA: &str = "\r\nAuthorization: Basic YW5uYTpzZWNyZXQ=";
 
 pub(super) fn check(visitor: &mut Visitor, fixture: &Fixture) {
@@ -123,7 +123,8 @@ fn schemas_come_from_the_external_registry(visitor: &mut Visitor, fixture: &Fixt
     assert!(!topics.contains("_schemas") && !topics.contains("keld"), "{topics}");
 }
 
-/// Both clusters have a topic of the same name, and only that of the tab's cluster is deleted.
+/// Tests that each browser tab of the console acts on its own cluster. Both clusters have a topic
+/// with the same name, and deleting it in one tab must not affect the other cluster.
 fn tabs_keep_their_clusters(visitor: &mut Visitor, fixture: &Fixture) {
     for (node, value) in [(&fixture.kafka, "stored in Kafka"), (&fixture.keld, "stored in Keld")] {
         keld(&node.bootstrap(), &["topic", "create", "twin"], "");
@@ -201,7 +202,8 @@ fn unreachable_clusters_are_explained(visitor: &mut Visitor, fixture: &Fixture) 
     }
 }
 
-/// The cluster has no profile, and so no schema registry.
+/// Tests that `keld console` skips a bootstrap address that never responds. The cluster is given
+/// with `-b` instead of a connection profile, so the console has no schema registry for it.
 fn a_dead_bootstrap_address_is_skipped(fixture: &Fixture) {
     let silent = fixture.silent.local_addr().expect("an address");
     let bootstrap = format!("{silent},{}", fixture.kafka.bootstrap());
@@ -243,10 +245,10 @@ fn read_only_rejects_changes(visitor: &mut Visitor, fixture: &Fixture) {
     assert!(status.contains("404") && body.contains("no cluster named prod"), "{status} {body}");
 }
 
-/// A script that calls the API of `keld console`.
+/// A non-browser HTTP client for the API of `keld console`.
 struct Api<'a> {
     address: &'a str,
-    /// Header lines, each after a line break.
+    /// Extra HTTP header lines to send with each request. Each is preceded by CRLF.
     headers: &'a str,
 }
 
@@ -255,7 +257,8 @@ impl<'a> Api<'a> {
         Self { address: &console.address, headers }
     }
 
-    /// Sends a request for a path below `/clusters/`, with the CSRF token if it can get one.
+    /// Sends a request to the console for `/clusters/<path>`. It first fetches the session's CSRF
+    /// token, and includes the token if that succeeds. Returns the status line and the body.
     fn send(&self, method: &str, path: &str, body: &str) -> (String, String) {
         let Self { address, headers } = self;
         let head = |method: &str, path: &str| {
@@ -269,7 +272,8 @@ impl<'a> Api<'a> {
     }
 }
 
-/// A directory with the profile `down`, whose broker is not running.
+/// Creates a temporary directory with one connection profile, `down`, which points to a port where
+/// no broker runs.
 fn home_without_brokers() -> tempfile::TempDir {
     let home = tempfile::tempdir().expect("a directory");
     let port = free_port().expect("a port");

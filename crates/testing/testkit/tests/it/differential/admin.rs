@@ -1,5 +1,5 @@
-//! The node itself: DescribeLogDirs, AlterReplicaLogDirs, DescribeQuorum, UpdateFeatures,
-//! UnregisterBroker, telemetry.
+//! Compares Kafka and Keld on requests about the node and the cluster: DescribeLogDirs,
+//! AlterReplicaLogDirs, DescribeQuorum, UpdateFeatures, UnregisterBroker and telemetry.
 
 use super::comparison_runner::{Pair, versions};
 use bytes::Bytes;

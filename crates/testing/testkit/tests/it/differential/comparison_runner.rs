@@ -366,8 +366,11 @@ pub(crate) struct Report {
 
 impl Pair {
     /// Starts a Kafka broker and a Keld broker with additional `properties`. `differences` lists
-    /// where their responses may differ. `layouts` are those of Keld and of Kafka. A combined Kafka
-    /// saves two JVM starts where clients must not be able to tell the layouts apart.
+    /// where their responses may differ.
+    ///
+    /// `layouts` says whether the controller is combined or dedicated, first for Keld and then for
+    /// Kafka. If the layout must make no difference to clients, Kafka can run combined, which saves
+    /// two JVM starts.
     pub(crate) fn start(
         properties: &[(&str, &str)],
         layouts: [Layout; 2],
@@ -422,8 +425,8 @@ impl Pair {
         self.ask_then(name, version, build, |_, _| ());
     }
 
-    /// Sends a request to Kafka and Keld, stores the values that each generated, and compares the
-    /// responses.
+    /// Sends a request to Kafka and Keld, and compares the responses. `keep` is called with each
+    /// response, to store broker-generated values such as IDs for later requests.
     pub(crate) fn ask_then<R: Into<Request>>(
         &mut self,
         name: &str,

@@ -1,4 +1,4 @@
-//! The list of deliberate differences.
+//! Parses and matches the list of deliberate differences between Keld's and Kafka's responses.
 
 /// A deliberate difference between Keld's and Kafka's responses, from one line of `differences.txt`
 /// or `rights.txt`.

@@ -1,5 +1,5 @@
-//! Random sequences of valid, stale and invalid group and transaction requests. Both brokers
-//! receive the same sequence, and a history ends at the first difference.
+//! Random sequences of valid, stale and invalid group and transaction requests. Kafka and Keld
+//! receive the same sequence, which ends at the first difference between their responses.
 
 mod classic;
 mod consumers;

@@ -26,8 +26,8 @@ fn config_record(topic: &str, name: &str, value: &str) -> Vec<u8> {
     bytes
 }
 
-/// Adds the removed options to the metadata log of a node that is not running. Only Kafka 3.x
-/// accepts them in a request.
+/// Appends records to a stopped node's metadata log that give `topics` the configs that Kafka 4.0
+/// removed. They cannot be set with a request, because only Kafka 3.x accepts them.
 fn store_removed_options(node: &TestNode, topics: &[&str]) {
     let path = node.log_dir().join("__cluster_metadata-0/00000000000000000000.log");
     let stored = fs::read(&path).expect("the metadata log");
@@ -47,7 +47,7 @@ fn store_removed_options(node: &TestNode, topics: &[&str]) {
     fs::write(path, log).expect("written");
 }
 
-/// Alters `topic` in several ways, and returns the error codes.
+/// Sends three different config changes for `topic`, and returns the error code of each.
 fn alter(node: &TestNode, topic: &str) -> [ErrorCode; 3] {
     let await_retention = |expected: &str| {
         eventually("the topic has its retention", || {

@@ -380,8 +380,8 @@ fn announced(pair: &mut Pair) {
     pair.ask("commit what is aborted", END_ANNOUNCED, |side| end(side, id, true));
 }
 
-/// Compares transactions in which writes add partitions implicitly, and each commit or abort bumps
-/// the producer epoch.
+/// Compares how Kafka and Keld handle transaction version 2, in which Produce adds partitions to
+/// the transaction implicitly and each commit or abort bumps the producer epoch.
 fn written(pair: &mut Pair) {
     let id = "written";
     pair.ask_then("written", 5, |_| introduce(id), keep_producer);

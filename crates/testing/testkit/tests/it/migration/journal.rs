@@ -1,5 +1,6 @@
-//! The journal on real nodes: records that only it holds after a power loss, and a takeover by
-//! Apache Kafka with and without `keld storage recover`.
+//! Tests the storage journal on real nodes. After a simulated power loss, records that exist only
+//! in the journal must be recovered. Also tests starting Apache Kafka on the same data, with and
+//! without running `keld storage recover` first.
 
 use crate::support::{numbered, produce, read, start, unique};
 use keld_testkit::{Broker, Client, TestNode, setup};

@@ -1,4 +1,4 @@
-//! `keld cluster health` on a node whose brokers are healthy while its workloads are not.
+//! Tests `keld cluster health` when the brokers are healthy but consumers or pipes have problems.
 
 use std::process::Command;
 
@@ -17,7 +17,8 @@ fn health(bootstrap: &str, flags: &[&str]) -> (bool, Value) {
     (output.status.success(), serde_json::from_slice(&output.stdout).expect("JSON"))
 }
 
-/// Waits until the warnings are exactly `expected`: an area and a part of the text for each.
+/// Waits until the warnings in the cluster health report are exactly `expected`, and returns the
+/// report. Each entry has the warning's `area` field and a substring of its message.
 #[track_caller]
 fn await_warnings(bootstrap: &str, expected: &[(&str, &str)]) -> Value {
     eventually(&format!("the warnings are {expected:?}"), || {
@@ -88,8 +89,9 @@ fn workloads_need_attention_without_blocking_a_restart() {
     });
 }
 
-/// A source that runs on one node, as `postgres` does, holds a partition only to elect that node.
-/// A sink of a transactional topic has read everything although a marker follows its last record.
+/// Tests that idle pipes are not reported as lagging. A source pipe that runs on one node, such as
+/// `postgres`, is assigned a partition only to elect that node. A sink pipe on a transactional
+/// topic is caught up even though a transaction marker follows its last record.
 fn pipes_have_no_lag_of_their_own(bootstrap: &str, directory: &str) {
     run(bootstrap, "topic create payments");
     std::fs::write(format!("{directory}/in.log"), "one\ntwo\n").expect("written");

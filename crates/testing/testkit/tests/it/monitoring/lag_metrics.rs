@@ -18,7 +18,8 @@ use crate::ecosystem::coordinator;
 use crate::migration::streams_member::Worker;
 use crate::support::{numbered, start};
 
-/// The groups that read `orders`, each with its type and the Kafka tool that describes it.
+/// The test groups that consume the topic `orders`. Each entry has the group ID, the group type and
+/// the class of the Kafka tool that describes such a group.
 const GROUPS: [(&str, &str, &str); 5] = [
     ("by-classic", "classic", "consumer.group.ConsumerGroupCommand"),
     ("by-consumer", "consumer", "consumer.group.ConsumerGroupCommand"),
@@ -27,7 +28,8 @@ const GROUPS: [(&str, &str, &str); 5] = [
     ("by-streams", "streams", "streams.StreamsGroupCommand"),
 ];
 
-/// The series of several nodes. Each name with its labels has the values of all that export it.
+/// Prometheus metrics scraped from several nodes. Maps each series (name and labels) to its values,
+/// one from each node that exports it.
 #[derive(Debug)]
 struct Series(BTreeMap<String, Vec<i64>>);
 
@@ -50,7 +52,8 @@ impl Series {
         Self(all)
     }
 
-    /// Fails unless exactly one node exports the series, with a value in `range`.
+    /// Checks that exactly one node exports the Prometheus series `name`, and that its value is in
+    /// `range`.
     fn has(&self, name: &str, range: RangeInclusive<i64>) -> Result<(), String> {
         match self.0.get(name).map(Vec::as_slice) {
             Some([value]) if range.contains(value) => Ok(()),
@@ -233,8 +236,9 @@ fn equals_kafkas_tools(cluster: &TestCluster) {
     });
 }
 
-/// Transaction markers, aborted records, compacted offsets, deleted topics and groups without
-/// commits must not look like a consumer that is behind.
+/// Tests that the lag metrics report no false lag. Transaction markers, aborted records, offsets
+/// removed by compaction, deleted topics and groups without commits must not make a consumer appear
+/// to be behind.
 fn offsets_without_records_have_no_age(
     cluster: &TestCluster,
     driver: &mut Driver,
@@ -275,7 +279,8 @@ fn offsets_without_records_have_no_age(
     });
 }
 
-/// Exit status 3 of `promtool` is for advice on names, and 1 is for text that does not parse.
+/// Asserts that `promtool` can parse `metrics`. Exit status 3 is accepted, because it only reports
+/// advice on metric names. Status 1 means a parse error.
 fn prometheus_parses(metrics: &str) {
     let mut promtool = Command::new(setup::promtool().expect("promtool"))
         .args(["check", "metrics"])

@@ -151,7 +151,8 @@ fn a_pipe_tells_what_debezium_tells() {
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
-/// Describes each difference between two results of [`told`], under a name for its kind.
+/// Compares Keld's change event `ours` with Debezium's `theirs`, both as returned by [`told`].
+/// Returns a category name and a description for each difference.
 fn differences_of(table: &Table, ours: &Value, theirs: &Value) -> Vec<(String, String)> {
     let mut parts = Vec::new();
     for (at, name) in ["key", "op", "before", "after", "table", "position"].into_iter().enumerate()

@@ -50,7 +50,8 @@ fn run(node: &TestNode, folder: &Path, kind: &str, block: &str) -> String {
     said
 }
 
-/// Starts rsyslog with the page's configuration line. It reads the socket that `logger` writes to.
+/// Starts rsyslog with `line`, a configuration line from the documentation. rsyslog reads messages
+/// from a socket in `folder`, to which the `logger` command writes.
 fn rsyslog(folder: &Path, line: &str) -> Killed {
     let socket = folder.join("log");
     let conf = folder.join("rsyslog.conf");

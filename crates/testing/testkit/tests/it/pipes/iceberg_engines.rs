@@ -77,7 +77,8 @@ fn typed_and_partitioned_tables(lake: &mut Lake) {
     assert!(errors.contains("\"free\"") && errors.contains("`price` does not fit"), "{errors}");
 }
 
-/// A change event as Debezium writes it by default: with its schema, and with a binary decimal.
+/// Builds a change event in Debezium's default JSON format, which embeds the schema and encodes
+/// decimals as bytes. `op` is the Debezium operation code.
 fn change(op: &str, id: u8, cents: u8, note: &str) -> String {
     let decimal = json!({ "scale": "2", "connect.decimal.precision": "10" });
     let row = json!([
@@ -185,8 +186,8 @@ fn catalog_faults(lake: &mut Lake) {
     lake.keld(&["pipe", "delete", "denied"], "");
 }
 
-/// Starts the pipe `history`, from the topic `old` to a table with the schema of an earlier release.
-/// Returns the table's directory.
+/// Creates an Iceberg table with the schema that an earlier Keld release wrote. Then starts the
+/// pipe `history`, which writes the topic `old` to that table. Returns the table's directory.
 fn start_released_table(lake: &Lake) -> PathBuf {
     let root = lake.directory.path().join("old");
     let mut metadata: Value = serde_json::from_str(include_str!(

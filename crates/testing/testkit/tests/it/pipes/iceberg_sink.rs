@@ -53,8 +53,8 @@ impl Reader {
     }
 }
 
-/// The number of times that the test produces a group of records. Records in the second half of
-/// these groups have one more field.
+/// The number of rounds in which the test produces records. Records in the second half of the
+/// rounds have one more field.
 const ROUNDS: usize = 10;
 const RECORDS: usize = 400;
 

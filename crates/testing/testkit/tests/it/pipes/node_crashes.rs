@@ -49,7 +49,8 @@ impl Drop for Over<'_> {
     }
 }
 
-/// Sends numbered events until `is_over`, retrying each until it is acknowledged. Returns the
+/// Posts numbered events to the HTTP address `at` until `is_over` is set, retrying each until it is
+/// acknowledged. Keeps the number of acknowledged events in `answered`, and returns the final
 /// count.
 fn send(at: &str, answered: &AtomicU64, is_over: &AtomicBool) -> u64 {
     let mut number = 0;

@@ -15,8 +15,11 @@ const HBA: &str = "\
     hostssl all anna 127.0.0.0/8 cert\n\
     host all all 127.0.0.0/8 scram-sha-256\n";
 
-/// A sink's settings, separated by spaces, and the start of its connection's description or a part
-/// of its error. The server's certificate is not valid for 127.0.0.2.
+/// The connection test cases. Each has the space-separated settings of a PostgreSQL sink and the
+/// expected result. `Ok` holds the start of the connection's description, such as `plain` or `tls`.
+/// `Err` holds part of the error message.
+///
+/// The server's certificate is not valid for 127.0.0.2.
 const CASES: &[(&str, Result<&str, &str>)] = &[
     ("user=old", Ok("plain")),
     ("user=old password=wrong", Err("password authentication failed")),
@@ -53,8 +56,8 @@ const CASES: &[(&str, Result<&str, &str>)] = &[
     ("user=anna sslmode=require sslcert=/etc/passwd", Err("keld.pipes.folders")),
 ];
 
-/// Creates a sink that writes the topic `probe` to the table `name`, whose default describes the
-/// connection.
+/// Creates a sink pipe with `settings` that copies the topic `probe` to a new table `name`. A
+/// column default in that table records what kind of connection inserted each row.
 fn probe(
     node: &TestNode,
     database: &Database,

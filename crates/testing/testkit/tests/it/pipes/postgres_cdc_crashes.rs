@@ -160,7 +160,8 @@ fn a_failed_snapshot_of_listed_tables_names_the_missing_grant() {
     repeat_failed_snapshot(&settings, "run GRANT SELECT ON public.orders TO reader;");
 }
 
-/// Makes a snapshot fail with `error` by revoking a privilege, then grants it again.
+/// Tests that a PostgreSQL source pipe repeats a failed snapshot. Revoking a privilege makes the
+/// snapshot fail with `error`, and the privilege is then granted again.
 fn repeat_failed_snapshot(settings: &[&str], error: &str) {
     let [root, data] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
     let database = Database::start(data.path());

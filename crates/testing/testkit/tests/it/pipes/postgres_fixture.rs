@@ -14,7 +14,7 @@ pub(super) struct Database {
     programs: PathBuf,
     folder: PathBuf,
     pub(super) port: String,
-    /// Server settings that override the usual ones.
+    /// PostgreSQL server settings that override this fixture's defaults.
     settings: Vec<String>,
     child: Option<Child>,
 }
@@ -119,7 +119,8 @@ impl Database {
         assert!(output.contains(" runs on "), "{output}");
     }
 
-    /// Runs `keld pipe create` for a source. `more` has further settings and flags.
+    /// Runs `keld pipe create` for a source pipe that captures changes from this PostgreSQL
+    /// database. `more` holds additional settings and flags.
     pub(super) fn try_follow(
         &self,
         node: &TestNode,
@@ -137,7 +138,7 @@ impl Database {
         keld(node, &words, "")
     }
 
-    /// The settings of a sink that writes to `database`.
+    /// Returns the settings of a sink pipe that writes to `database` on this PostgreSQL server.
     pub(super) fn sink_settings(&self, database: &str) -> [String; 5] {
         [
             "sink=postgres".to_owned(),

@@ -42,9 +42,10 @@ pub(super) struct Table {
     values: Vec<&'static ColumnType>,
     is_partitioned: bool,
     pub(super) has_full_identity: bool,
-    /// Whether the DML may include `TRUNCATE`.
+    /// Whether the random SQL statements generated for this table may include `TRUNCATE`.
     pub(super) is_truncated: bool,
-    /// The numbers from which the keys of the current rows are derived.
+    /// The rows that the table currently has. Each is identified by the number from which its
+    /// primary key values are generated.
     rows: BTreeSet<usize>,
 }
 
@@ -78,7 +79,8 @@ pub(super) fn tables(
 }
 
 impl Table {
-    /// The names of the tables that hold the rows. Each has its own topic.
+    /// Returns the names of the physical tables that hold this table's rows: its partitions if it
+    /// is partitioned, or else the table itself. Each has its own topic.
     pub(super) fn leaves(&self) -> Vec<String> {
         match self.is_partitioned {
             true => (0..2).map(|part| format!("{}_{part}", self.name)).collect(),

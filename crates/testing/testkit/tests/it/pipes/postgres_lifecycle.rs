@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-/// The query for the slots, publications and event triggers of a database.
+/// SQL that lists the names of a PostgreSQL database's replication slots, publications and event
+/// triggers.
 const OBJECTS: &str = "SELECT string_agg(name, ' ' ORDER BY name) FROM (\
     SELECT 'slot:' || slot_name FROM pg_replication_slots UNION SELECT pubname FROM pg_publication \
     UNION SELECT evtname FROM pg_event_trigger) t (name)";

@@ -14,7 +14,8 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A key change across partitions can take a second, and a long run has hundreds.
+/// How long the test waits for the pipes to copy all changes. An update that moves a row's key to
+/// another partition can take a second, and a long run has hundreds of them.
 const COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
@@ -96,7 +97,7 @@ fn random_tables_are_copied_exactly_through_kills() {
     }
 }
 
-/// Waits until the source has confirmed all of the WAL.
+/// Waits until the PostgreSQL source pipe has confirmed the database's whole write-ahead log (WAL).
 fn await_source(database: &Database) {
     let lsn = database.sql("SELECT pg_current_wal_lsn()");
     let query = format!(
@@ -135,7 +136,8 @@ fn await_sink(node: &TestNode, pipe: &str, topics: &[String]) {
     });
 }
 
-/// Waits until the table `leaf` has the same rows in both databases.
+/// Waits until the table `leaf` has the same rows in the source database and in its copy. `leaf` is
+/// `table` itself or one of its partitions.
 fn await_copy(node: &TestNode, database: &Database, table: &Table, leaf: &str) {
     let query = format!("SELECT to_json(t::text) FROM {leaf} t");
     let rows = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();

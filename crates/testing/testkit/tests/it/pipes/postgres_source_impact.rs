@@ -1,4 +1,5 @@
-//! A `postgres` pipe does not harm its source, and reports what it does not capture.
+//! Tests that a `postgres` source pipe does not harm the source database, and that it reports the
+//! changes that it cannot capture.
 
 use super::postgres_fixture::{Database, PASSWORD};
 use super::{Killed, node, try_read};

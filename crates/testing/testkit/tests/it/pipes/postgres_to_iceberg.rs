@@ -26,7 +26,8 @@ pub(super) fn read_tables(directories: &[PathBuf]) -> Vec<String> {
     lines.lines().map(str::to_owned).collect()
 }
 
-/// Asserts that the rows in `response` have the same `columns` as those of `table`.
+/// Asserts that the Iceberg rows in the JSON `response` equal the rows of the PostgreSQL `table`,
+/// comparing only `columns`.
 pub(super) fn assert_same_rows(
     database: &Database,
     table: &str,
@@ -57,8 +58,9 @@ pub(super) fn assert_same_rows(
     database.script("postgres", &sql);
 }
 
-/// Returns two SQL expressions that are equal if `value`, the text of a value in Debezium's
-/// encoding, stands for `column`, which has the type `sql`.
+/// Returns two SQL expressions that are equal if a copied value matches its source. `column` is the
+/// source column and `sql` is its type. `value` is an expression for the copied value, as text in
+/// Debezium's encoding.
 fn comparable(sql: &str, column: &str, value: &str) -> (String, String) {
     let number = |source: String| (source, format!("round({value}::numeric)"));
     let since_epoch = |unit: &str| format!("round(extract(epoch FROM {column}) * {unit})");

@@ -1,6 +1,7 @@
 //! The column types of generated PostgreSQL tables, with ordinary and extreme values.
 
-/// The SQL that defines the custom types, and `noise`, whose text does not compress.
+/// SQL that defines the test's custom column types and the function `noise`, which generates text
+/// that does not compress.
 pub(super) const PRELUDE: &str = "
     CREATE DOMAIN item_id AS bigint CHECK (VALUE >= 0);
     CREATE DOMAIN label AS varchar(20) NOT NULL;
@@ -11,7 +12,7 @@ pub(super) const PRELUDE: &str = "
         AS 'SELECT string_agg(md5(seed || ''/'' || n), '''') FROM generate_series(1, digests) n';
 ";
 
-/// A column type.
+/// A PostgreSQL column type that generated tables can use, with sample values.
 pub(super) struct ColumnType {
     pub(super) sql: &'static str,
     /// SQL expressions for values. `$n` becomes a number below a million, `$long` any `bigint` and
@@ -26,7 +27,8 @@ const fn of(sql: &'static str, samples: &'static [&'static str]) -> ColumnType {
     ColumnType { sql, samples, is_nullable: true, is_like_debezium: true }
 }
 
-/// A type that Keld emits as PostgreSQL's text, and Debezium does not.
+/// Defines a test column type whose values Keld emits in PostgreSQL's text format, while Debezium
+/// encodes them differently.
 const fn as_text(sql: &'static str, samples: &'static [&'static str]) -> ColumnType {
     ColumnType { is_like_debezium: false, ..of(sql, samples) }
 }

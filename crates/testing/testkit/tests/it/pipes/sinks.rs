@@ -111,7 +111,7 @@ impl Drop for Over<'_> {
     }
 }
 
-/// Total number of records sent.
+/// The total number of records that the test sends to the sink pipe.
 const MANY: i64 = 3000;
 
 /// Sends the numbers 0 to 39 through an `http` sink pipe. A transform drops 7, and the test's HTTP

@@ -236,8 +236,8 @@ impl Message {
     }
 }
 
-/// The fields of a Protobuf message by field number, normalized for comparison. Field order,
-/// packing and whether a default value is written make no difference.
+/// The fields of a Protobuf message by field number, normalized so that equal messages compare
+/// equal regardless of field order, packed encoding and omitted default values.
 type Fields = BTreeMap<u64, Vec<Field>>;
 
 #[derive(PartialEq, Debug)]

@@ -13,7 +13,8 @@ impl CertificateFiles {
         Self(tempfile::tempdir().expect("a directory"))
     }
 
-    /// Runs the script with `arguments`.
+    /// Creates a temporary directory of certificates and keystores by running
+    /// `tests/tls/certificates.sh` with `arguments`.
     pub(super) fn create(arguments: &[&str]) -> Self {
         let (files, script) = (Self::empty(), setup::tests_directory().join("tls/certificates.sh"));
         files.run(Command::new("bash").arg(script).args(arguments));
@@ -36,7 +37,8 @@ impl CertificateFiles {
         self.write(to, fs::read(self.0.path().join(from)).expect("read"))
     }
 
-    /// Runs `command` in the directory, and returns its standard output.
+    /// Runs `command` in the certificate directory, asserts that it succeeds, and returns its
+    /// standard output.
     pub(super) fn run(&self, command: &mut Command) -> String {
         let output = command.current_dir(self.0.path()).output().expect("it runs");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();

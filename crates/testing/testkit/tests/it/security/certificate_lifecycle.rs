@@ -37,7 +37,8 @@ impl TlsNode {
         Self { node, address, files }
     }
 
-    /// Lists topics with the keystore `name`.
+    /// Tests an mTLS connection by running `keld topic list` with the client keystore file `name`.
+    /// Returns the command's output as the error if it fails.
     fn connect(&self, name: &str) -> Result<(), String> {
         let (keystore, ca) = (self.files.path(name), self.files.path("ca.crt"));
         let text = format!(
@@ -57,7 +58,8 @@ impl TlsNode {
         });
     }
 
-    /// The output of an OpenSSL client that connects six times, offering its previous session.
+    /// Runs an OpenSSL client that connects six times and tries to resume its previous TLS session
+    /// on each reconnect. Returns the client's output.
     fn handshakes(&self) -> String {
         let mut command = Command::new("timeout");
         command.args(["60", "openssl", "s_client", "-tls1_2", "-reconnect", "-cert", "plain.pem"]);

@@ -1,4 +1,5 @@
-//! The console's exports, pipe tests and new links give a user nothing beyond that user's ACLs.
+//! Tests that the console's record exports, pipe test runs and cluster link creation do not let a
+//! user bypass their own ACLs.
 
 use std::net::TcpListener;
 
@@ -81,7 +82,8 @@ fn exports_pipe_tests_and_links_need_the_users_own_permissions() {
     link_with_tls_and_sasl(&secured);
 }
 
-/// Mirrors the secured node with credentials that are typed into another node's console.
+/// Tests creating a cluster link in the web console. The source is the secured node, and its TLS
+/// and SASL credentials are typed into the console of a second node.
 fn link_with_tls_and_sasl(secured: &SecuredNode) {
     let node = alone("d2VzdC13ZXN0LXdlc3QtMQ");
     let ca = std::fs::read_to_string(secured.certificate("ca")).expect("the CA");

@@ -1,5 +1,5 @@
-//! Delegation tokens with Kafka's tool and Keld's, and reauthentication. The node's log must
-//! contain no secrets.
+//! Tests delegation tokens with Kafka's and Keld's command-line tools, and reauthentication. The
+//! node's log must contain no secrets.
 
 use super::fixture::{PASSWORD, SecuredNode, keld};
 use super::writes_and_reads;

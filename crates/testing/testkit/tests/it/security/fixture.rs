@@ -36,7 +36,8 @@ pub(crate) fn certify(folder: &str, arguments: &[&str]) {
     assert!(is_good, "{output}");
 }
 
-/// Sets `listeners`, and advertises all except the controller's.
+/// Sets the node's `listeners` property, and sets `advertised.listeners` to the same list without
+/// the controller listener.
 pub(super) fn listen(node: &mut TestNode, listeners: &str) {
     let for_clients: Vec<&str> =
         listeners.split(',').filter(|listener| !listener.starts_with("CONTROLLER")).collect();
@@ -124,7 +125,8 @@ impl SecuredNode {
         path.display().to_string()
     }
 
-    /// Replaces the node's certificate with one from another CA.
+    /// Replaces the node's certificate with the one that the CA in the subdirectory `authority`
+    /// issued.
     pub(super) fn renew_node_by(&self, authority: &str) {
         let from: PathBuf = self.node.directory().join(authority).join("node.pem");
         fs::copy(from, self.certificate("node")).expect("copied");

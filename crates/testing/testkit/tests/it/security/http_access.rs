@@ -196,7 +196,9 @@ fn denials_and_failed_logins_are_audited(node: &HttpNode) {
     });
 }
 
-/// Only the listener `LOGIN` has `erik`, and only `OPEN` has `stranger`. Both also enable SCRAM.
+/// Tests that the REST proxy accepts SASL/PLAIN users from any listener, without trying SCRAM for
+/// them. `erik` is defined only on the listener `LOGIN`, and `stranger` only on `OPEN`. Both
+/// listeners also enable SCRAM.
 fn plain_users_of_every_listener_use_the_rest_proxy(node: &HttpNode) {
     for user in ["erik", "stranger"] {
         let response = send(&node.http, "GET", "/topics", Some(&basic(user, PASSWORD)), "");

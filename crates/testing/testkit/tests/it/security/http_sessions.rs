@@ -1,5 +1,5 @@
-//! State that the console and the REST proxy hold for a caller does not outlive the caller's
-//! password or ACLs, and is not open to other callers.
+//! Tests the sessions and other per-user state of the console and the REST proxy. A user must lose
+//! access to them when their password or ACLs are revoked, and other users must have no access.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -31,7 +31,8 @@ impl HttpCaller {
         Self { address: address.to_owned(), headers: format!("Authorization: Bearer {token}\r\n") }
     }
 
-    /// Logs in to the console, as its pages do.
+    /// Logs in to the web console's API as a browser would. Returns a client that sends the session
+    /// cookie and the CSRF token with each request.
     fn logged_in(address: &str, user: &str, password: &str) -> Self {
         let mut caller = Self { address: address.to_owned(), headers: String::new() };
         let login = json!({ "user": user, "password": password });

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                      username=\"node\" password=\"n\" user_node=\"n\";";
 
-/// Starts a node on which only the node's own principal has access.
+/// Starts a node that denies access to every principal except its own. Returns the node and the
+/// address of its listener `INNER`.
 fn closed() -> (TestNode, String) {
     let mut node =
         TestNode::prepared(Broker::Keld, NodeOptions::default().dedicated()).expect("a node");

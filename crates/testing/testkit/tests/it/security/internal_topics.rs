@@ -1,4 +1,5 @@
-//! Keld's own topics gain replicas when a broker joins.
+//! Tests that the internal topics of the Schema Registry and of pipes gain replicas when a broker
+//! joins the cluster.
 
 use super::fixture::keld;
 use super::misconfiguration::join;

@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 
 const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 
-/// A node with the KDC's environment. Dropping it kills the process.
+/// A node process that is configured to use the test's Kerberos KDC. Dropping it kills the process.
 struct Node {
     child: Child,
     log: String,
@@ -102,13 +102,14 @@ fn client_file(kdc: &Kdc, name: &str, login: &str) -> String {
     file(kdc, name, &format!("{head}\nsasl.jaas.config={login}"))
 }
 
-/// A cluster of a combined node and a broker, whose every listener requires Kerberos.
+/// A two-node test cluster in which every listener requires Kerberos. The first node is both broker
+/// and controller, and the second is only a broker.
 struct Cluster {
     first: Node,
     _second: Node,
     /// The first node's client listener.
     address: String,
-    /// The first node's listener whose sessions last two seconds.
+    /// The address of the first node's listener on which SASL sessions expire after two seconds.
     short_sessions: String,
     keytab: String,
     /// A super user's client properties.

@@ -1,5 +1,6 @@
-//! Links to a source that requires TLS and SASL. Schemas, compacted topics and ACLs are copied; with
-//! prefixes both clusters accept writes and mirror each other.
+//! Tests cluster links to a source cluster that requires TLS and SASL. Schemas, compacted topics
+//! and ACLs must be copied. With topic name prefixes, both clusters accept writes and mirror each
+//! other.
 
 use super::fixture::{PASSWORD, SecuredNode};
 use super::keld;

@@ -1,11 +1,13 @@
-//! Clients with the wrong protocol and nodes that reject each other get the cause and the fix.
+//! Tests that error messages give the cause and the fix when a client uses the wrong security
+//! protocol or nodes reject each other.
 
 use super::fixture::{PASSWORD, SecuredNode, keld};
 use keld_testkit::{Broker, Member, NodeOptions, Roles, TestNode, eventually, setup};
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-/// Starts broker 2 of the cluster whose only controller is `first`.
+/// Starts a second node, broker 2, that joins the cluster of the node `first`. `first` remains the
+/// only controller.
 pub(super) fn join(first: &TestNode, options: NodeOptions) -> TestNode {
     let member = Member {
         id: 2,
@@ -22,7 +24,8 @@ pub(super) fn join(first: &TestNode, options: NodeOptions) -> TestNode {
     node
 }
 
-/// The messages are those of errors that are not retried, so each comes without a wait.
+/// Tests that a tool with the wrong security settings gets an error that names the setting to
+/// change. These errors are not retried, so each is reported without a wait.
 #[test]
 fn a_tool_with_the_wrong_protocol_is_told_what_to_set() {
     let place = SecuredNode::start_with(&[("listener.name.open.sasl.enabled.mechanisms", "PLAIN")]);

@@ -1,4 +1,5 @@
-//! A pipe has the permissions of the user who declared it, however its record was written.
+//! Tests that a pipe runs with the ACLs of the user who created it, regardless of how its
+//! definition record was written.
 
 use super::fixture::{PASSWORD, SecuredNode};
 use crate::transactions::commands::keld;

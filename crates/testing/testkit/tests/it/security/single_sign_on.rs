@@ -8,18 +8,20 @@ use serde_json::{Value, json};
 use super::fixture::{PASSWORD, SecuredNode};
 use crate::console::{Visitor, ask, keld};
 
-/// It has characters that HTTP Basic authentication of an OAuth client must encode.
+/// The console's OAuth client secret. It contains characters that must be encoded when it is sent
+/// with HTTP Basic authentication.
 const CLIENT_SECRET: &str = "a secret:+%&";
 const SSO_BUTTON: &str = "Continue with single sign-on";
 
-/// A browser and the identity provider.
+/// The two parties of a single sign-on test: a browser session on the console, and the test's
+/// identity provider.
 struct SignOn {
     visitor: Visitor,
     provider: Driver,
 }
 
 impl SignOn {
-    /// Presses a button on a page of the provider.
+    /// Presses the button `name` on the identity provider's page in the browser.
     fn press_at_provider(&mut self, name: &str) {
         self.visitor.act("press", json!({ "name": name }));
     }

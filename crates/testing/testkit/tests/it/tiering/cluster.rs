@@ -40,7 +40,8 @@ fn consumers_read_across_the_tiers_of_an_s3_server_under_kills() {
     read_under_kills(&store.options("tiered/a b"), rounds());
 }
 
-/// Shows that the server checks signatures, so that the other requests prove Keld's.
+/// Tests that the S3 server rejects a wrong secret key. This shows that the server verifies
+/// signatures, so the other tests prove that Keld signs its requests correctly.
 fn a_wrong_secret_is_rejected(store: &SeaweedFs) {
     let options = store.options("denied").into_iter();
     let options = options.fold(NodeOptions::default(), |all, (name, value)| all.with(name, &value));
@@ -107,7 +108,8 @@ fn read_under_kills(store: &[(&str, String)], kills: usize) {
     await_no_problem(&bootstrap);
 }
 
-/// A segment of two parts and two cache chunks.
+/// Tests that a tiered segment can be read back when it is large enough to need two upload parts
+/// and two read cache chunks.
 fn a_multipart_upload_is_read_back(cluster: &TestCluster) {
     let directory = tempfile::tempdir().expect("a directory");
     let input = directory.path().join("records.txt");
@@ -119,7 +121,8 @@ fn a_multipart_upload_is_read_back(cluster: &TestCluster) {
     assert!(keld(&bootstrap, "consume large -o beginning -c 130") == lines, "other records");
 }
 
-/// Moves the topic to a new broker, which then serves all of it.
+/// Tests reassigning a tiered topic to a new broker. The broker must copy only the newest local
+/// segments, and still serve all records.
 fn a_new_replica_copies_only_the_tail(cluster: &mut TestCluster, ledger: &Ledger) {
     let new = cluster.add_node(&NodePlan::new(Broker::Keld, Roles::Broker));
     cluster.await_brokers(&cluster.brokers());

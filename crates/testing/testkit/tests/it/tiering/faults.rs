@@ -1,5 +1,5 @@
-//! Each fault of the store gets a retriable error and a health finding, loses nothing, and ends
-//! when the store recovers.
+//! Tests remote storage faults. Each must give clients a retriable error and appear in the health
+//! report. No data may be lost, and the errors must stop when the store recovers.
 
 use super::fixture::{
     FAST, FIRST_PENDING_UPLOAD, LOCAL_START, LOG_START, SMALL_SEGMENTS, await_finding,
@@ -19,7 +19,8 @@ use tempfile::TempDir;
 
 const TOPIC: &str = "tiered";
 
-/// A node with a tiered topic, in which each record is a segment, on a mock store.
+/// A test node with a mock S3 remote store and a tiered topic in which each record has its own
+/// segment.
 struct Fixture {
     node: TestNode,
     address: String,
@@ -79,7 +80,8 @@ impl Fixture {
         Self { node, address, store, directory, client, end: 0 }
     }
 
-    /// Appends two records, which seals the segment of the first. Returns its offset.
+    /// Appends two records. The second one rolls the segment that holds the first, which makes that
+    /// segment eligible for upload. Returns the first record's offset.
     fn seal_a_segment(&mut self) -> i64 {
         for _ in 0..2 {
             assert_eq!(produce(&mut self.client, TOPIC, 0, &[record(self.end)]), [self.end]);
@@ -88,7 +90,8 @@ impl Fixture {
         self.end - 2
     }
 
-    /// Returns an offset that only the store has, and that no consumer has read.
+    /// Returns the offset of a record that exists only in remote storage and that no consumer has
+    /// read yet.
     fn cold_offset(&mut self) -> i64 {
         let offset = self.seal_a_segment();
         await_remote_only(&self.address, TOPIC, 0, offset + 1);
@@ -99,7 +102,8 @@ impl Fixture {
         list_offset(&self.address, TOPIC, 0, spec).expect("an offset")
     }
 
-    /// Waits for the error of a read at `offset`. No response may let a consumer skip it.
+    /// Waits until a fetch at `offset` fails with `KAFKA_STORAGE_ERROR`. Meanwhile, asserts that no
+    /// response would let a consumer skip that offset.
     #[track_caller]
     fn await_read_error(&self, offset: i64) {
         eventually("the fetch fails", || {
@@ -172,7 +176,9 @@ impl Fixture {
         }
     }
 
-    /// The objects of the segment at `offset`. A slow machine can cause a second attempt.
+    /// Returns the files in the remote store that belong to the segment with base offset `offset`
+    /// and whose names end in `suffix`. There can be several, because a slow machine can cause a
+    /// second upload attempt.
     fn objects(&self, suffix: &str, offset: i64) -> Vec<PathBuf> {
         let mut objects = files(&self.store.objects(), suffix);
         objects.retain(|path| base_offset(path) == offset);

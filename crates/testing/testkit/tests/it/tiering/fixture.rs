@@ -1,4 +1,5 @@
-//! Helpers of the tiered storage tests, and a topic whose every record is known.
+//! Helpers for the tiered storage tests, including a test topic that remembers every record written
+//! to it.
 
 use crate::support::{TIMESTAMP, offsets, poll, unique};
 use anyhow::{Context, Result, ensure};
@@ -15,14 +16,16 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The special timestamps of ListOffsets.
+/// The ListOffsets timestamp that requests the latest offset. The constants below are the other
+/// special timestamps.
 pub(super) const LATEST: i64 = -1;
 pub(super) const LOG_START: i64 = -2;
 pub(super) const LOCAL_START: i64 = -4;
 pub(super) const LAST_TIERED: i64 = -5;
 pub(super) const FIRST_PENDING_UPLOAD: i64 = -6;
 
-/// Broker options, of Kafka and Keld alike, with which tiering takes moments instead of minutes.
+/// Broker options that make tiering happen within moments instead of minutes. They work for both
+/// Kafka and Keld.
 pub(super) const FAST: [(&str, &str); 8] = [
     ("remote.log.manager.task.interval.ms", "100"),
     ("remote.log.manager.task.retry.backoff.ms", "100"),
@@ -34,7 +37,8 @@ pub(super) const FAST: [(&str, &str); 8] = [
     ("offsets.topic.num.partitions", "1"),
 ];
 
-/// Topic options with which a later batch starts a new segment, and only that one stays local.
+/// Topic configs that enable tiering and roll a new segment for each later batch. Only the active
+/// segment is kept on local disk.
 pub(super) const SMALL_SEGMENTS: &str =
     "-c remote.storage.enable=true -c segment.ms=1 -c local.retention.bytes=1";
 
@@ -52,7 +56,8 @@ pub(super) fn keld(bootstrap: &str, line: &str) -> String {
     try_keld(bootstrap, line).unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-/// Creates a topic, also if the controller changes meanwhile. `arguments` begin with its name.
+/// Runs `keld topic create`, retrying until it succeeds, because the active controller may change
+/// meanwhile. `arguments` starts with the topic name.
 #[track_caller]
 pub(super) fn create_topic(bootstrap: &str, arguments: &str) {
     let line = format!("topic create {arguments} --if-not-exists");
@@ -109,8 +114,9 @@ pub(super) fn list_offset(address: &str, topic: &str, index: i32, timestamp: i64
     Ok(partition.offset)
 }
 
-/// Waits until the leader, one of the brokers in `bootstrap`, has dropped its copy of the offsets
-/// below `offset`.
+/// Waits until the records below `offset` exist only in remote storage, because the leader of
+/// partition `index` has deleted its local copy. `bootstrap` lists the brokers, one of which is the
+/// leader.
 #[track_caller]
 pub(super) fn await_remote_only(bootstrap: &str, topic: &str, index: i32, offset: i64) {
     eventually(&format!("{topic}-{index} is only remote below {offset}"), || {
@@ -218,8 +224,8 @@ impl Ledger {
         self.partitions[index].last().map_or(0, |entry| entry.offset + 1)
     }
 
-    /// Writes an aborted and a committed transaction that overlap and span segments, and two plain
-    /// batches.
+    /// Writes one aborted and one committed transaction, whose records are interleaved and span
+    /// several segments. Also writes two non-transactional batches.
     pub(super) fn write(&mut self, writer: &mut Driver) {
         for producer in ["aborts", "commits"] {
             writer
@@ -263,7 +269,8 @@ impl Ledger {
         entries.extend(offsets.into_iter().zip(numbers).map(entry));
     }
 
-    /// Waits until the leaders have dropped their copy of all but the last two batches.
+    /// Waits until all but the last two batches of each partition exist only in remote storage,
+    /// because the leaders have deleted their local copies.
     #[track_caller]
     pub(super) fn await_tiered(&self, bootstrap: &str) {
         for (index, entries) in (0..).zip(&self.partitions) {

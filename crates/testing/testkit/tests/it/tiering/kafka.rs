@@ -1,4 +1,5 @@
-//! Apache Kafka with Aiven's plugin and Keld share one directory: in turn, and in one cluster.
+//! Tests that Keld and Apache Kafka with Aiven's tiered storage plugin can use the same remote
+//! storage directory, both one after the other and as brokers of one cluster.
 
 use super::fixture::{
     FAST, FIRST_PENDING_UPLOAD, LAST_TIERED, LOCAL_START, LOG_START, Ledger, base_offset, files,
@@ -66,7 +67,9 @@ fn write_and_tier(cluster: &TestCluster, leader: i32, ledger: &mut Ledger, clien
     ledger.await_tiered(&cluster.node(leader).bootstrap());
 }
 
-/// The ListOffsets results of the plain partition, once its sealed segments are only remote.
+/// Waits until the sealed segments of the non-transactional partition exist only in remote storage.
+/// Returns its log start, local log start, last tiered and first pending upload offsets, from
+/// ListOffsets.
 fn tier_offsets(cluster: &TestCluster, ledger: &Ledger) -> [i64; 4] {
     eventually("the tiers meet", || {
         let list = |spec| list_offset(&cluster.node(1).bootstrap(), &ledger.topic, 1, spec);

@@ -1,5 +1,6 @@
-//! Retention, DeleteRecords, turning tiering off and deleting topics leave exactly the live segments
-//! in the store. The broker has a dedicated controller, SASL between brokers and an authorizer.
+//! Tests that remote storage holds exactly the live segments after retention, DeleteRecords,
+//! disabling tiering and topic deletion. The broker has a dedicated controller, SASL between
+//! brokers and an authorizer.
 
 use super::fixture::{
     FAST, FIRST_PENDING_UPLOAD, LOCAL_START, LOG_START, SMALL_SEGMENTS, await_remote_only,
@@ -20,7 +21,8 @@ use tempfile::TempDir;
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                      username=\"node\" password=\"n\" user_node=\"n\";";
 
-/// The size of a record's value. Each record is a segment, which is less than 100 bytes larger.
+/// The size in bytes of a test record's value. Each record gets its own segment, which is less than
+/// 100 bytes larger than the value.
 const VALUE_BYTES: usize = 1000;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -93,21 +95,24 @@ impl Fixture {
         }
     }
 
-    /// Creates a topic with `count` records, and waits until all but the last are only remote.
+    /// Creates a tiered topic with `count` records, and waits until all but the last exist only in
+    /// remote storage.
     fn tiered_topic(&mut self, topic: &str, count: i64) {
         self.keld(&format!("topic create {topic} {SMALL_SEGMENTS}"));
         self.append(topic, 0..count);
         await_remote_only(&self.address, topic, 0, count - 1);
     }
 
-    /// The base offsets of the topic's objects of any kind.
+    /// Returns the base offsets of the segments for which the remote store holds any object of
+    /// `topic`.
     fn stored(&self, topic: &str) -> BTreeSet<i64> {
         let objects = files(self.store.path(), "").into_iter();
         let own = objects.filter(|path| path.to_string_lossy().contains(&format!("/{topic}-")));
         own.map(|path| base_offset(&path)).collect()
     }
 
-    /// Waits until the store has the segments at `offsets`, and the log starts with them.
+    /// Waits until the remote store holds exactly the segments whose base offsets are in `offsets`,
+    /// and the log start offset is the first of them.
     #[track_caller]
     fn await_stored(&self, topic: &str, offsets: Range<i64>) {
         eventually(&format!("{topic} has the remote segments {offsets:?}"), || {

@@ -1,4 +1,5 @@
-//! `keld restore` after all disks are lost, as stock clients see it.
+//! Tests `keld restore` after the loss of all disks, by reading the restored data with stock
+//! clients.
 
 use super::fixture::{
     FAST, FIRST_PENDING_UPLOAD, LATEST, LOCAL_START, base_offset, files, keld, list_offset,
@@ -42,14 +43,15 @@ fn kafka_configs(bootstrap: &str, line: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The entry of `topic` in the report of a restore.
+/// Returns the entry for `topic` in the JSON report that `keld restore` printed.
 #[track_caller]
 fn topic_in<'a>(report: &'a Value, topic: &str) -> &'a Value {
     let mut topics = report["topics"].as_array().expect("topics").iter();
     topics.find(|it| it["topic"] == topic).unwrap_or_else(|| panic!("no {topic} in {report}"))
 }
 
-/// Writes the catalog, and returns a time at which the new mark is the latest.
+/// Runs `keld restore --flush` to write the restore catalog to remote storage. Returns the time of
+/// the restore point that this creates, in Unix milliseconds.
 #[track_caller]
 fn flush(bootstrap: &str) -> i64 {
     eventually("the catalog is written", || try_keld(bootstrap, "restore --flush"));
@@ -58,7 +60,8 @@ fn flush(bootstrap: &str) -> i64 {
     own.and_then(|it| it["newest_ms"].as_i64()).unwrap_or_else(|| panic!("{listed}"))
 }
 
-/// Seals and uploads everything in `topic`. Later records stay in one local segment.
+/// Rolls the active segments of `topic` and waits until they are uploaded to remote storage.
+/// Records written afterwards stay in one local segment.
 #[track_caller]
 fn upload(brokers: &str, topic: &str, partitions: i32) {
     let alter = format!("config set topic:{topic} keld.remote.roll.ms");
@@ -287,7 +290,8 @@ fn a_wiped_cluster_comes_back_from_the_bucket() {
     assert_restored(&mut driver, ("early-prices", 0), &prices[..2]);
 }
 
-/// Wipes a node, and starts it as a new cluster on the store at `location`.
+/// Kills and wipes `node`, and restarts it as the new cluster `cluster_id` with its remote storage
+/// at `location`. Returns its bootstrap address.
 fn replace_cluster(node: &mut TestNode, cluster_id: &str, location: &Path) -> String {
     node.kill();
     node.wipe().expect("wiped");
@@ -297,7 +301,8 @@ fn replace_cluster(node: &mut TestNode, cluster_id: &str, location: &Path) -> St
     node.bootstrap()
 }
 
-/// Runs `check` while the object at `path` is missing, or has the bytes that `damage` leaves.
+/// Runs `check` while the stored object at `path` is faulty, and then restores the object. If
+/// `damage` is given, it corrupts the object's bytes. Otherwise the object is missing.
 fn with_fault(path: &Path, damage: Option<fn(&mut Vec<u8>)>, check: impl FnOnce()) {
     let original = std::fs::read(path).expect("an object");
     std::fs::remove_file(path).expect("removed");

@@ -1,4 +1,5 @@
-//! Histories of one classic protocol member that sometimes loses its member ID.
+//! Random request sequences from one classic protocol group member that sometimes loses its member
+//! ID, sent to both Kafka and Keld.
 
 use super::{History, STEPS};
 use crate::differential::comparison_runner::Side;

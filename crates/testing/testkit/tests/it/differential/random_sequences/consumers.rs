@@ -1,4 +1,5 @@
-//! Histories of consumer protocol (KIP-848) members.
+//! Random request sequences from group members that use the consumer protocol (KIP-848), sent to
+//! both Kafka and Keld.
 
 use super::{History, STEPS, as_number, partitions_of};
 use crate::differential::comparison_runner::Side;

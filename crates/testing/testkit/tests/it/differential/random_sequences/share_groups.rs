@@ -1,4 +1,5 @@
-//! Members of share groups, and the offsets of these groups.
+//! Random request sequences that exercise share group membership and share group offsets, sent to
+//! both Kafka and Keld.
 
 use super::{History, STEPS, TOPICS};
 use crate::differential::comparison_runner::Side;

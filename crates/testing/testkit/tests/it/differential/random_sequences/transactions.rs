@@ -1,4 +1,5 @@
-//! Histories of two producers with the same transactional ID.
+//! Random request sequences from two producers with the same transactional ID, sent to both Kafka
+//! and Keld.
 
 use super::{History, STEPS, TOPICS};
 use crate::differential::comparison_runner::Side;

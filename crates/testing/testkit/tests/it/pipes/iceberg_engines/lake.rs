@@ -50,9 +50,10 @@ impl LineProcess {
 
 pub(super) struct Lake {
     pub(super) node: TestNode,
-    /// The URL of the catalog itself.
+    /// The URL of the Iceberg REST catalog server, bypassing the test's gateway.
     pub(super) catalog: String,
-    /// The address of the gateway before the catalog.
+    /// The address of the test's gateway, a proxy in front of the Iceberg REST catalog that can
+    /// inject faults.
     gateway: String,
     reader: LineProcess,
     _servers: (Killed, LineProcess),
@@ -111,12 +112,14 @@ impl Lake {
         self.keld(&["produce", topic, "--key-delimiter", "\t", "--null-empty"], lines);
     }
 
-    /// The setting for tables in the test's directory.
+    /// Returns the sink pipe setting that stores Iceberg tables in the test's directory, without a
+    /// catalog.
     pub(super) fn location(&self) -> String {
         format!("sink.location={}", self.directory.path().display())
     }
 
-    /// The settings for tables in the catalog, without credentials.
+    /// Returns the sink pipe settings that write tables to the Iceberg REST catalog through the
+    /// test's gateway. They include no credentials.
     pub(super) fn through_gateway(&self) -> String {
         format!("sink.catalog.uri=http://{}|sink.catalog.warehouse=my lake", self.gateway)
     }
@@ -128,14 +131,16 @@ impl Lake {
         create(&self.node, name, &settings.split('|').collect::<Vec<_>>());
     }
 
-    /// Makes the gateway spoil the next commit, and returns the number of pending faults.
+    /// Tells the test gateway in front of the Iceberg catalog to inject the fault `name` into the
+    /// next table commit. Returns the number of faults that are still pending.
     pub(super) fn fault(&self, name: &str) -> Value {
         let path = format!("/fault/{name}");
         call(&self.gateway, "POST", path.trim_end_matches('/'), &Value::Null).expect("a response").1
     }
 
-    /// Sends a request about `NAMESPACE.NAME` in the catalog, or about a topic's table in the
-    /// directory, to `iceberg_reader.py`.
+    /// Sends `request` about an Iceberg table to `iceberg_reader.py`, and returns the response. A
+    /// `table` of the form `NAMESPACE.NAME` is looked up in the REST catalog. Any other name is a
+    /// table in the test's directory.
     pub(super) fn ask(&mut self, table: &str, mut request: Value) -> Value {
         if table.contains('.') {
             (request["catalog"], request["table"]) = (self.catalog.as_str().into(), table.into());
@@ -153,8 +158,8 @@ impl Lake {
         });
     }
 
-    /// Waits until a query has the rows `expected` in PyIceberg, and then in DuckDB's extension.
-    /// Returns PyIceberg's response.
+    /// Waits until the query `sql` on `table` returns the rows `expected` through PyIceberg. Then
+    /// asserts that DuckDB's Iceberg extension returns the same rows. Returns PyIceberg's response.
     #[track_caller]
     pub(super) fn expect(&mut self, table: &str, sql: &str, expected: &Value) -> Value {
         let response = eventually("PyIceberg reads the rows", || {

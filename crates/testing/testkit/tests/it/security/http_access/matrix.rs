@@ -1,7 +1,7 @@
-//! Sends every route of the services' route tables with no credentials, wrong credentials, a user
-//! without permission and a user with permission.
+//! Calls every HTTP route of the node's services as four callers: one with no credentials, one with
+//! wrong credentials, a user without permission and a user with permission.
 //!
-//! A service finds its handlers through its table, so a route cannot exist without a rule. By
+//! Each service dispatches requests through its route table, so every route has an access rule. By
 //! default a route must deny the first three callers and succeed for the last. `matrix.txt` lists
 //! the exceptions, and the parameters that a request needs.
 
@@ -11,20 +11,23 @@ use keld_http::access::{AclOperation, Route, Rule};
 use keld_testkit::{CLUSTER_ID, eventually};
 use std::collections::BTreeMap;
 
-/// The expected response to a user without permission.
+/// The response that an HTTP route is expected to give to a user who lacks permission.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Exposure {
-    /// An authorization error.
+    /// The user gets an authorization error.
     Denied,
-    /// An error that the resource does not exist, or a list without the examples.
+    /// The user gets a "not found" error, or a list that omits the test's protected resources.
     Hidden,
-    /// The status that every user gets, and none of the examples.
+    /// The user gets the same HTTP status as an authorized user, but the response reveals none of
+    /// the test's protected resources.
     Open,
-    /// Like `Open`, and even without valid credentials.
+    /// The route responds even without valid credentials, but reveals none of the test's protected
+    /// resources.
     Public,
 }
 
-/// A request to one route, and what to expect.
+/// A test request to one HTTP route, with the responses expected for authorized and unauthorized
+/// users.
 struct Case<'a> {
     name: String,
     address: &'a str,
@@ -32,9 +35,10 @@ struct Case<'a> {
     path: String,
     body: String,
     exposure: Exposure,
-    /// The status for the user with permission. `None` stands for any success.
+    /// The HTTP status that an authorized user must get. `None` accepts any 2xx status.
     status: Option<u16>,
-    /// Whether the brokers require a permission besides that of the route's rule.
+    /// Whether the brokers that serve the request require another ACL, in addition to the one that
+    /// the HTTP route itself checks.
     needs_more: bool,
 }
 
@@ -56,7 +60,8 @@ fn every_route_admits_only_callers_with_permission() {
     assert!(problems.is_empty(), "{} routes:\n{}", cases.len(), problems.join("\n"));
 }
 
-/// Creates what the requests refer to, and gives each user the one ACL that it is named after.
+/// Creates the resources that the test's HTTP requests refer to. Grants each test user the single
+/// ACL in its name, such as `topic-WRITE`.
 fn prepare(node: &HttpNode) {
     node.create_examples();
     node.allow("stranger", "All", &["--topic", "other", "--group", "other"]);
@@ -171,7 +176,8 @@ fn cases(node: &HttpNode) -> Vec<Case<'_>> {
 /// The prefix of the REST proxy's v3 routes, which `matrix.txt` abbreviates.
 const V3: &str = "/v3/clusters/{cluster}";
 
-/// Replaces the parameters of a path with the names of the examples.
+/// Replaces the placeholders in a route's URL path, such as `{topic}`, with the names of the
+/// resources that the test created.
 fn fill(node: &HttpNode, path: &str) -> String {
     let segments = path.split('/').map(|segment| match segment {
         "{guid}" => {
@@ -209,7 +215,8 @@ impl Case<'_> {
         format!("{} as {caller}: {} {}", self.name, response.status, body.escape_debug())
     }
 
-    /// The user whose only ACL is `operation` on the resource of the route's rule.
+    /// Returns the name of the test user whose only ACL allows `operation` on the resource that the
+    /// HTTP route's access rule checks.
     fn user_with(&self, operation: AclOperation) -> String {
         let kind = match self.route.rule {
             Rule::Cluster(_) => "cluster",
@@ -219,7 +226,7 @@ impl Case<'_> {
         format!("{kind}-{operation}")
     }
 
-    /// The operation that the route's rule names.
+    /// Returns the ACL operation that the HTTP route's access rule requires, if it requires one.
     fn operation(&self) -> Option<AclOperation> {
         match self.route.rule {
             Rule::Cluster(it) | Rule::Topic(it, _) | Rule::Resource(it) => Some(it),
@@ -288,8 +295,8 @@ impl Case<'_> {
     }
 }
 
-/// Whether a response reports missing permission. Routes that forward to the brokers pass on their
-/// error, in the status or in the body.
+/// Whether an HTTP response reports an authorization failure. Routes that forward a request to the
+/// brokers may report the brokers' error in the body instead of the status.
 fn is_denial(response: &Response) -> bool {
     let phrases =
         ["AUTHORIZATION_FAILED", "uthorization failed", "ot authorized", "diagnostics require"];

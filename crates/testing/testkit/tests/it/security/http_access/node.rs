@@ -11,10 +11,11 @@ use std::time::Duration;
 
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Text that occurs only in the example record and the example schema.
+/// Text that occurs only in the test's protected record and schema. A response that contains it has
+/// revealed one of them.
 pub(super) const SECRET: &str = "salary";
 
-/// The PLAIN users. `admin` is a super user, and the others start without ACLs.
+/// The test node's SASL/PLAIN users. `admin` is a super user, and the others start without ACLs.
 const USERS: [&str; 12] = [
     "admin",
     "anna",
@@ -115,7 +116,7 @@ impl HttpNode {
         self.run(&[&words[..], resource].concat());
     }
 
-    /// The `Authorization` header of a PLAIN user.
+    /// Returns the HTTP Basic `Authorization` header for one of the test's SASL/PLAIN users.
     pub(super) fn login(&self, user: &str) -> Option<String> {
         assert!(USERS.contains(&user), "add {user} to USERS");
         Some(basic(user, PASSWORD))
@@ -143,7 +144,8 @@ impl HttpNode {
         }
     }
 
-    /// Creates a source that writes to `payroll`, and returns its address.
+    /// Creates a source pipe of the connector class `class` that writes to the topic `payroll`.
+    /// Returns the address on which it listens.
     pub(super) fn create_source(&self, name: &str, class: &str, token: Option<&str>) -> String {
         let at = free_address();
         self.declare_source(name, class, &at, token);
@@ -164,7 +166,8 @@ pub(super) fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", base64::encode(format!("{user}:{password}").as_bytes()))
 }
 
-/// Sends one request. A stream of events is read up to [`SECRET`] or an error.
+/// Sends one HTTP request and returns the response. A stream of server-sent events is read only
+/// until it contains [`SECRET`] or an error.
 pub(super) fn send(
     address: &str,
     method: &str,

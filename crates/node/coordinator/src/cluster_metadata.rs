@@ -195,7 +195,8 @@ fn utf16_length(text: &str) -> i32 {
     i32::try_from(text.encode_utf16().count()).unwrap_or(i32::MAX)
 }
 
-/// The expected hashes were computed by Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
+/// Tests that topic and group metadata hashes match Kafka's. The expected values were computed by
+/// Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
 #[cfg(test)]
 #[test]
 fn hashes_are_kafkas() {

@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
 use std::time::Duration;
 
-/// The outcome of using a keystore in Java.
+/// How Java treats a test keystore: it accepts it, rejects its certificate or cannot load it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Java {
     Accepts,
@@ -21,7 +21,8 @@ enum Java {
     CannotLoad,
 }
 
-/// A keystore file, what Java does with it, and part of Keld's error if Keld refuses it.
+/// A keystore test case: the file name, how Java treats the keystore, and part of the expected
+/// error message if Keld rejects it.
 type Form = (&'static str, Java, Option<&'static str>);
 
 const EXPIRED: Option<&str> = Some("certificate has expired");
@@ -30,7 +31,8 @@ const WRONG_SIGNER: Option<&str> = Some("is signed by a CA that is not in the tr
 const REVOKED: Option<&str> = Some("certificate has been revoked");
 const SHORT_KEY: Option<&str> = Some("has an RSA-1024 key, which is too short: create a new key");
 
-/// The keystore of the other side while a form is tested.
+/// The known-good keystore that the other end of the TLS connection uses while a keystore format is
+/// tested.
 const COUNTERPART: &str = "keytool.jks";
 
 const FORMS: [Form; 26] = [
@@ -62,14 +64,16 @@ const FORMS: [Form; 26] = [
     ("rsa-1024.pem", Java::Accepts, SHORT_KEY),
 ];
 
-/// Only these principals may list ACLs, so a success shows that the broker derived the same name.
+/// The value of `super.users`. Only these principals may list ACLs. A client that succeeds
+/// therefore shows that the broker derived the expected principal name from its credentials.
 const SUPER_USERS: &str = "User:ANONYMOUS;User:anna;User:CN=localhost,O=Example;\
     User:CN=localhost,OU=self-signed;\
     User:1.2.840.113549.1.9.1=#160b6140622e696e76616c6964,CN=localhost,O=Example";
 
 const OAUTH: &str = "org.apache.kafka.common.security.oauthbearer";
 
-/// Whether Keld (`Broker::Keld`) or Java can use the form's key.
+/// Whether an implementation can load the private key of the keystore `form`. `Broker::Keld` stands
+/// for Keld, and any other value for Java.
 fn loads(implementation: Broker, form: &Form) -> bool {
     if implementation == Broker::Keld { form.2 != SHORT_KEY } else { form.1 != Java::CannotLoad }
 }
@@ -90,7 +94,7 @@ fn keystore_options(files: &CertificateFiles, file: &str) -> Vec<(&'static str, 
     options
 }
 
-/// A node with one mTLS listener for each form that it can load.
+/// A test node with one mTLS listener for each keystore format that it can load.
 struct Server {
     node: TestNode,
     ports: BTreeMap<&'static str, u16>,
@@ -146,17 +150,20 @@ impl Server {
     }
 }
 
-/// One connection, and its expected outcome.
+/// One TLS connection attempt of a test client, and whether it is expected to succeed.
 struct Attempt {
-    /// The client's properties file, whose name describes the attempt.
+    /// The path of the client's properties file. Its name describes the connection attempt in test
+    /// failures.
     file: String,
     address: String,
     is_accepted: bool,
-    /// Part of the error that Keld's client must print.
+    /// A substring of the error message that Keld's client must print for this connection attempt,
+    /// if any.
     message: Option<&'static str>,
 }
 
-/// The attempts of the `client` implementation against `server`.
+/// Returns the TLS connection attempts that `client` (Keld's or Java's) makes against `server`,
+/// covering each keystore format and TLS version.
 fn attempts(files: &CertificateFiles, client: Broker, server: &Server) -> Vec<Attempt> {
     let broker = server.node.broker();
     let mut attempts = Vec::new();
@@ -225,7 +232,8 @@ fn java(files: &CertificateFiles) -> Command {
     command
 }
 
-/// Serves `keys` over plain HTTP until `node` has loaded them.
+/// Acts as an identity provider that serves the JWKS `keys` over plain HTTP, until `node` logs that
+/// it has loaded them.
 fn serve_keys(provider: &TcpListener, keys: &str, node: &TestNode) {
     provider.set_nonblocking(true).expect("set");
     eventually("the node fetches the keys", || {

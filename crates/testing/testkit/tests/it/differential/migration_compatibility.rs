@@ -49,7 +49,8 @@ fn auto_creation(pair: &mut Pair) {
     pair.ask_until("created with the broker's defaults", 9, |_| request.clone(), exists);
 }
 
-/// Every kind of read must include a record that was just acknowledged with `acks=1`.
+/// Compares read-your-writes behaviour in Kafka and Keld: Fetch and every kind of ListOffsets must
+/// reflect a record that was just acknowledged with `acks=1`.
 fn own_writes(pair: &mut Pair) {
     let mut end = 0;
     for isolation_level in [0, 1, 0, 1] {
@@ -223,7 +224,8 @@ fn first_share_fetch(pair: &mut Pair) {
     });
 }
 
-/// The broker validates its own options against its own file, which differs from the controller's.
+/// Compares how Kafka and Keld validate dynamic broker configs. The broker must validate them
+/// against its own `server.properties`, which differs from the controller's.
 fn broker_options(pair: &mut Pair) {
     let validate = |name: &str, value: &str| wire::IncrementalAlterConfigsRequest {
         validate_only: true,
@@ -264,7 +266,8 @@ fn broker_options(pair: &mut Pair) {
     pair.ask("root logger", 4, |_| describe(BROKER_LOGGER, "1", Some(&["root"])));
 }
 
-/// No replica is placed on a broker whose log directories were all cordoned at run time.
+/// Compares how Kafka and Keld place replicas after all log directories of a broker are cordoned at
+/// run time. That broker must get no new replica.
 fn cordon(pair: &mut Pair) {
     pair.ask("cordon", 1, |side| {
         let directory = side.node.log_dir().display().to_string();

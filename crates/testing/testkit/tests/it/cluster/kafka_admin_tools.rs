@@ -76,7 +76,8 @@ impl Desk {
         output.stdout + &output.stderr
     }
 
-    /// Repeats a tool until its output satisfies `wanted`.
+    /// Runs the Kafka tool with the main class `main` and the arguments `line` repeatedly, until
+    /// its output satisfies `wanted`.
     #[track_caller]
     fn until(&mut self, main: &str, line: &str, wanted: impl Fn(&str) -> bool) -> String {
         eventually_within(line, TIMEOUT, || {

@@ -1,4 +1,5 @@
-//! `keld dev --tiered-storage`, and the figures that `keld topic describe`, health and the console show.
+//! Tests `keld dev --tiered-storage`, and the tiered storage statistics shown by `keld topic
+//! describe`, the health report and the console.
 
 use super::fixture::{LATEST, await_remote_only, files, findings, keld, list_offset, try_keld};
 use crate::support::{numbered, produce, read, start};
