@@ -21,14 +21,14 @@ pub(crate) fn is_provider_option(name: &str) -> bool {
     name.starts_with("config.providers.")
 }
 
-/// The process and file system access that config providers need.
+/// The functions through which config providers access environment variables and files.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfigProviderEnv {
-    /// Reads an environment variable.
+    /// The function with which config providers read an environment variable.
     pub variable: fn(&str) -> Option<String>,
-    /// Reads a file.
+    /// The function with which config providers read a file.
     pub file: fn(&Path) -> io::Result<Vec<u8>>,
-    /// Canonicalizes a path, resolving symbolic links.
+    /// The function with which config providers canonicalize a path, resolving symbolic links.
     pub real_path: fn(&Path) -> io::Result<PathBuf>,
 }
 
@@ -56,14 +56,16 @@ pub(crate) fn variable(text: &str) -> Option<&str> {
     from.get(..=from.find('}')?)
 }
 
-/// Whether the first reference in `text` names a provider that `properties` declares.
+/// Whether the first `${provider:...}` reference in the option value `text` names a config provider
+/// that is listed in `config.providers` in `properties`.
 pub(crate) fn refers_to_provider(text: &str, properties: &Properties) -> bool {
     let provider = variable(text).and_then(|it| it.strip_prefix("${")?.split_once(':'));
     let mut declared = properties.get("config.providers").unwrap_or_default().split(',');
     provider.is_some_and(|(provider, _)| declared.any(|name| name.trim() == provider))
 }
 
-/// The error hint for a variable that no configured provider resolves.
+/// Returns the error hint for a `${...}` reference in an option value that no configured config
+/// provider resolves.
 pub(crate) fn advice(variable: &str) -> String {
     let inner = variable.trim_start_matches("${").trim_end_matches('}');
     let (provider, name) = inner.split_once(':').unwrap_or(("env", inner));

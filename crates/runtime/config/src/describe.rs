@@ -237,8 +237,8 @@ fn broker_entry(
 }
 
 /// Lists the values of broker option `name` and its synonyms in every config layer (dynamic,
-/// static, default), highest precedence first. The list starts at the first entry that uses `name`
-/// itself.
+/// static, default), highest precedence first. Entries before the first one that is called `name`
+/// are left out.
 fn broker_sources(layers: &BrokerLayers, name: &str) -> Vec<ConfigSynonym> {
     let names = broker_synonyms(name, true);
     let is_sensitive = names

@@ -1,4 +1,5 @@
-//! Renders `docs/config.md` from the table.
+//! Renders the configuration reference, `docs/config.md`, from the option definitions in
+//! `definitions.tsv`.
 
 use std::fmt::Write;
 
@@ -89,7 +90,8 @@ fn section<'a>(text: &mut String, title: &str, rows: impl Iterator<Item = &'a De
     }
 }
 
-/// The sentence that names the broker option providing this option's default, if any.
+/// Returns the sentence for the configuration reference that says which broker option provides the
+/// default of the topic or group option `row`. The string is empty if no broker option does.
 fn follows(row: &Definition) -> String {
     let broker = match row.scope {
         Scope::Topic => topic_synonyms(row.name).first().map(|(name, _)| *name),

@@ -13,7 +13,7 @@ pub enum ConfigError {
         /// An explanation of why the value is invalid.
         message: Option<String>,
     },
-    /// An option without a default is not set.
+    /// A required option, which has no default, is not set.
     #[error("Missing required configuration \"{name}\" which has no default value.")]
     Missing {
         /// The option name.

@@ -10,7 +10,8 @@ use crate::support_level::Warning;
 pub(crate) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const SERVICE_NAME: &str = "sasl.kerberos.service.name";
 
-/// The options among a listener's `own` that have the prefix `gssapi.`, without that prefix.
+/// Selects the `gssapi.sasl.kerberos.*` options from `own`, the options that are set for one
+/// listener. Returns them without the `gssapi.` prefix.
 pub(crate) fn prefixed_options(
     own: &BTreeMap<String, String>,
 ) -> impl Iterator<Item = (&str, &str)> {
@@ -20,10 +21,10 @@ pub(crate) fn prefixed_options(
     })
 }
 
-/// Adds `sasl.kerberos.service.name` to a GSSAPI client's JAAS entry, as its last option.
+/// Adds `sasl.kerberos.service.name` as the last option of `login`, a GSSAPI client's JAAS entry.
 ///
-/// The entry carries it because `ConnectionProtection` is a released struct with public fields, so
-/// that a new field would break callers.
+/// The service name is stored there, and not in a new field of `ConnectionProtection`, because that
+/// struct is released with public fields. A new field would break its callers.
 pub(crate) fn with_service_name(mechanism: &str, login: &str, parsed: &Parsed) -> String {
     match (mechanism, parsed.text_or_null(SERVICE_NAME), login.rsplit_once(';')) {
         ("GSSAPI", Some(name), Some((entry, rest))) => {

@@ -47,8 +47,9 @@ impl BrokerLayers {
 
     /// Validates and parses the broker's effective options, static and dynamic.
     ///
-    /// Only the broker resolves the config provider references in its dynamic keystore options. One
-    /// that is still there gets a value that loads no store, so that the other options stay valid.
+    /// A dynamic keystore option may contain a config provider reference, which only the broker
+    /// itself can resolve. An unresolved reference is replaced with a placeholder from which no
+    /// keystore loads, so that the other options can still be validated.
     pub fn node_config(&self) -> Result<NodeConfig, ConfigError> {
         let mut effective = self.effective();
         for (name, value) in &self.dynamic_broker {

@@ -26,7 +26,7 @@ mod node;
 mod parsed_values;
 mod properties;
 mod remote_store;
-mod removed;
+mod removed_options;
 mod schema_validation;
 mod share_group;
 mod support_level;
@@ -66,7 +66,7 @@ pub use node::{
 };
 pub use properties::{InvalidProperties, Properties};
 pub use remote_store::{RemoteBackend, RemoteCredentials, RemoteStoreOptions};
-pub use removed::removed;
+pub use removed_options::removed;
 pub use schema_validation::{SchemaValidation, SubjectNaming};
 pub use share_group::{ShareGroupConfig, ShareOffsetReset};
 pub use support_level::{Support, Warning};

@@ -1,8 +1,9 @@
 //! Cluster link options: cluster-wide dynamic broker options named `keld.link.<link>.<option>`.
 //!
-//! Apache Kafka replays and ignores these records. It hides their values, because it cannot tell which
-//! are secrets. An option is either a row of scope `link` in the table or one of the TLS and SASL
-//! options of Kafka clients. Values are used as written: config providers are never applied to them.
+//! Apache Kafka replays the metadata records that hold these options and ignores them. It hides
+//! their values, because it cannot tell which are secrets. Each option is either a row of scope
+//! `link` in `definitions.tsv` or one of the TLS and SASL options of Kafka clients. Values are used
+//! as written: config providers are never applied to them.
 
 use std::collections::BTreeMap;
 
@@ -120,7 +121,8 @@ pub fn links_of(options: &BTreeMap<String, String>) -> BTreeMap<String, BTreeMap
     links
 }
 
-/// Whether `option` is [`CARRIED_ACLS`] or one of its continuations.
+/// Whether the cluster link option `option` is [`CARRIED_ACLS`], which lists the ACLs that the link
+/// created, or a numbered continuation of that list, such as `acls.carried.1`.
 pub fn is_carried_acls(option: &str) -> bool {
     let is_part = |rest: &str| rest.strip_prefix('.').is_some_and(|it| it.parse::<u16>().is_ok());
     option.strip_prefix(CARRIED_ACLS).is_some_and(|rest| rest.is_empty() || is_part(rest))

@@ -1,6 +1,8 @@
-//! Rules that keep a link from sending a broker's files or its stored credentials to a new address.
+//! Rules that keep a cluster link from leaking secrets. A link may use only the broker's files that
+//! the static configuration allows, and its stored credentials may not be sent to a new address.
 //!
-//! Both rules apply to changes only, so links stored by versions without them keep working.
+//! Both rules are checked only when a link's options change, so links that older Keld versions
+//! stored keep working.
 
 use std::collections::BTreeMap;
 
@@ -35,9 +37,9 @@ const DESTINATION: [&str; 7] = [
     "ssl.truststore.password",
 ];
 
-/// Checks that a change of the cluster-wide dynamic options from `before` to `after` lets cluster
-/// links use only allowed files. The node's static options must allow each file that a link newly
-/// reads, or now uses for a different server.
+/// Checks that cluster links read only allowed files, such as keystores, when the cluster-wide
+/// dynamic options change from `before` to `after`. The node's static options must allow each file
+/// that a link starts to read, or now uses with a different server.
 pub fn validate_link_files(
     node: &BrokerLayers,
     before: &Options,

@@ -3,7 +3,6 @@
 mod audit;
 mod authorization;
 mod balancer;
-mod catalog;
 mod cleaner;
 mod console_oidc;
 mod cross_option_validation;
@@ -11,13 +10,14 @@ mod delegation_tokens;
 mod directories;
 mod dynamic_update;
 mod http_access;
-mod http_callers;
+mod http_authentication;
 mod listeners;
 mod otlp;
 mod pipes;
 mod quorum;
 mod quotas;
 mod replication;
+mod restore_catalog;
 mod roles;
 mod sections;
 mod security;
@@ -32,7 +32,6 @@ use keld_types::BrokerId;
 pub use audit::AuditConfig;
 pub use authorization::AuthorizationConfig;
 pub use balancer::{BalancerConfig, BalancerMode, IncomingReplica};
-pub use catalog::CatalogConfig;
 pub use cleaner::CleanerConfig;
 pub use console_oidc::OidcConfig;
 pub use delegation_tokens::DelegationConfig;
@@ -42,6 +41,7 @@ pub use pipes::PipesConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig};
 pub use quotas::{QuotaConfig, QuotaWindow};
 pub use replication::{ReplicationConfig, ThrottleConfig};
+pub use restore_catalog::CatalogConfig;
 pub use roles::ProcessRoles;
 pub use sections::{
     ConsoleConfig, ConsumerGroupDefaults, GroupDefaults, GroupRange, HttpConfig, HttpListener,
@@ -57,7 +57,7 @@ use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName};
 use crate::parsed_values::Parsed;
 use crate::properties::Properties;
-use crate::removed::check_zookeeper;
+use crate::removed_options::check_zookeeper;
 use crate::support_level::Warning;
 use crate::topic::{TopicConfig, broker_defaults};
 use crate::value::{Kind, Value};
@@ -103,7 +103,8 @@ pub struct NodeConfig {
     pub topic_default_values: BTreeMap<String, String>,
     /// Log manager settings.
     pub log: LogManagerConfig,
-    /// Settings of the catalog in the object store.
+    /// Settings of the catalog that brokers write to the object store so that `keld restore` can
+    /// rebuild the cluster.
     pub catalog: CatalogConfig,
     /// Whether topics may set `remote.storage.enable=true`.
     pub is_tiering_enabled: bool,
@@ -145,7 +146,8 @@ pub struct NodeConfig {
     pub http_access: HttpAccessConfig,
     /// Settings of pipes, the built-in connectors.
     pub pipes: PipesConfig,
-    /// Self-balancing settings.
+    /// The settings of the balancer, which moves replicas and leaders between brokers to even out
+    /// their load.
     pub balancer: BalancerConfig,
     /// OpenTelemetry export settings.
     pub otlp: OtlpConfig,

@@ -31,30 +31,34 @@ pub enum RemoteBackend {
 /// `keld.remote.credentials`: how the node authenticates to the object store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RemoteCredentials {
-    /// Keys from the options, the credentials file or the environment, in that order.
+    /// The node uses fixed access keys for the object store. It takes them from the `keld.remote.*`
+    /// options, the credentials file or environment variables, in that order.
     Static,
-    /// An AWS role, assumed with the token file that the environment names.
+    /// The node assumes the AWS role in `AWS_ROLE_ARN`, with the web identity token in the file
+    /// that `AWS_WEB_IDENTITY_TOKEN_FILE` names.
     WebIdentity,
-    /// The role of the EC2 instance.
+    /// The node gets its S3 credentials from the IAM role of the EC2 instance that it runs on.
     InstanceRole,
 }
 
 /// The settings for opening the object store of tiered storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteStoreOptions {
-    /// The kind of store, from `keld.remote.location`.
+    /// The kind of object store, with its bucket or directory, from `keld.remote.location`.
     pub backend: RemoteBackend,
     /// The key prefix within the bucket, without a slash at either end.
     pub prefix: String,
-    /// `keld.remote.endpoint`: the server's URL. `None` selects the cloud provider's.
+    /// `keld.remote.endpoint`: the object store's URL. `None` selects the cloud provider's standard
+    /// URL.
     pub endpoint: Option<String>,
     /// `keld.remote.region`: the region for which S3 requests are signed.
     pub region: Option<String>,
     /// `keld.remote.credentials`: the source of the credentials.
     pub credentials: RemoteCredentials,
-    /// `keld.remote.credentials.endpoint`: the URL that issues a role's credentials.
+    /// `keld.remote.credentials.endpoint`: the URL of the AWS token service or instance metadata
+    /// service that issues temporary credentials, if it is not Amazon's standard one.
     pub credentials_endpoint: Option<String>,
-    /// `keld.remote.credentials.file`: a file with the keys.
+    /// `keld.remote.credentials.file`: a file that holds the object store's access keys.
     pub credentials_file: Option<PathBuf>,
     /// `keld.remote.access.key.id`: the S3 key ID or the Azure account name.
     pub access_key_id: Option<String>,
@@ -69,7 +73,8 @@ pub struct RemoteStoreOptions {
 }
 
 impl RemoteStoreOptions {
-    /// Reads the store's settings from broker properties. Returns `None` if they name no store.
+    /// Reads the object store's settings from a broker's configuration. Returns `None` if it
+    /// configures no object store.
     pub fn from_properties(given: &Properties) -> Result<Option<Self>, ConfigError> {
         Self::new(&parse_remote_options(&translate_aiven_options(given)?.0)?)
     }
@@ -106,7 +111,8 @@ impl RemoteStoreOptions {
         Ok(Some(options))
     }
 
-    /// The store's address as in `keld.remote.location`. It contains no secret.
+    /// Returns the object store's address in the format of `keld.remote.location`. It contains no
+    /// secret.
     pub fn location(&self) -> String {
         let root = match &self.backend {
             RemoteBackend::Directory(path) => path.display().to_string(),
@@ -117,7 +123,8 @@ impl RemoteStoreOptions {
         if self.prefix.is_empty() { root } else { format!("{root}/{}", self.prefix) }
     }
 
-    /// Rejects options that the chosen store and credentials would not use.
+    /// Validates the object store's endpoint URLs. Also rejects any option that is set but that the
+    /// chosen kind of store or source of credentials would ignore.
     fn check(&self) -> Result<(), ConfigError> {
         for (name, url) in [
             ("keld.remote.endpoint", &self.endpoint),
@@ -180,7 +187,8 @@ pub(crate) fn parse_remote_options(given: &Properties) -> Result<Parsed, ConfigE
     Parsed::of(rows, given.as_map())
 }
 
-/// Rejects a URL with a user, password or query, without showing it.
+/// Rejects `url`, the value of the option `name`, if it contains a user, a password or a query. The
+/// error hides the URL, since it may hold a secret.
 fn check_no_credentials(name: &str, url: &str) -> Result<(), ConfigError> {
     if !url.contains(['@', '?']) {
         return Ok(());

@@ -48,7 +48,8 @@ pub struct ShareGroupConfig {
     /// `share.ordering`: whether the share group delivers records with the same key in order, by
     /// letting consumers acquire at most one of them at a time.
     pub orders_by_key: bool,
-    /// `share.deliver.at.enable`: records may specify their earliest delivery time.
+    /// `share.deliver.at.enable`: whether a record with a `keld-deliver-at` header is withheld from
+    /// share consumers until the time in that header.
     pub delivers_at: bool,
 }
 

@@ -5,7 +5,8 @@
 pub enum Support {
     /// The option takes effect.
     Honoured,
-    /// The option has no effect. Setting it logs a warning with this reason.
+    /// Keld accepts the option but ignores it. Setting it logs a warning, in which this string
+    /// gives the reason.
     Accepted(&'static str),
     /// Keld does not support the option. Setting it to anything but its default is an error with
     /// this reason.
@@ -33,7 +34,8 @@ impl Support {
     }
 }
 
-/// Maps a reason key in `definitions.tsv` to its text.
+/// Returns the explanation of why Keld ignores or rejects an option, given the short `key` under
+/// which `definitions.tsv` refers to that explanation.
 fn reason(key: &str) -> Option<&'static str> {
     Some(match key {
         "java" => "Keld cannot load Java classes",

@@ -99,8 +99,9 @@ pub fn group_synonym(name: &str) -> Option<&'static str> {
     })
 }
 
-/// The synonyms of a broker option, including `name`, highest precedence first. With
-/// `match_listener`, `option` is a synonym of `listener.name.X.option`.
+/// Returns the names under which the broker option `name` can be set, including `name` itself,
+/// highest precedence first. If `match_listener` is set and `name` has the form
+/// `listener.name.X.option`, the plain `option` is included too.
 pub fn broker_synonyms(name: &str, match_listener: bool) -> Vec<&str> {
     const ROLL: [&str; 2] = ["log.roll.ms", "log.roll.hours"];
     const JITTER: [&str; 2] = ["log.roll.jitter.ms", "log.roll.jitter.hours"];

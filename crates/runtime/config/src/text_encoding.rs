@@ -26,7 +26,7 @@ pub enum InvalidText {
     /// string names that encoding.
     #[error("the file has a {0} byte-order mark but is not valid {0}: save it as UTF-8")]
     Broken(&'static str),
-    /// A line is not valid UTF-8.
+    /// A line of the file is not valid UTF-8, so its encoding could only be guessed.
     #[error("line {line} is not valid UTF-8: save the file as UTF-8")]
     Guessed {
         /// The number of the line that is not valid UTF-8, starting at 1.
@@ -77,7 +77,8 @@ impl Text {
         }
     }
 
-    /// Returns the text, or an error if the encoding of any line was guessed.
+    /// Returns the decoded text. Fails if any line was not valid UTF-8, so that its encoding had to
+    /// be guessed.
     pub fn certain(self) -> Result<String, InvalidText> {
         match self.guessed_lines.first() {
             None => Ok(self.text),

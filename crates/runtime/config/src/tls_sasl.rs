@@ -276,7 +276,8 @@ impl ConnectionProtection {
 pub(crate) struct ListenerSecurityOptions {
     protocol: SecurityProtocol,
     parsed: Parsed,
-    /// The listener-specific options, without their prefix.
+    /// The options that are set for this listener only, without their `listener.name.<name>.`
+    /// prefix.
     own: BTreeMap<String, String>,
 }
 
@@ -394,7 +395,8 @@ impl ListenerSecurityOptions {
         })
     }
 
-    /// The settings for connecting to this listener on other nodes.
+    /// Returns the TLS and SASL settings with which this node connects to the listener of the same
+    /// name on other nodes, using the SASL mechanism `mechanism`.
     pub(crate) fn outgoing(&self, mechanism: &str) -> ConnectionProtection {
         let login = self.of_mechanism(mechanism, "sasl.jaas.config");
         ConnectionProtection::new(self.protocol, mechanism.to_owned(), login, &self.parsed)

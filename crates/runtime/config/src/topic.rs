@@ -52,13 +52,13 @@ pub enum TopicCompression {
 /// `flush.messages` and `flush.ms` apply in every mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Durability {
-    /// A record is durable once this replica has fsynced it.
+    /// A replica counts a record as durable once it has fsynced the record to disk.
     Fsync,
-    /// A record is durable once it is in this replica's page cache, as in Kafka. It is synced in
-    /// the background.
+    /// A replica counts a record as durable once the record is in its page cache, as in Kafka. The
+    /// record is fsynced in the background.
     Replicated,
-    /// A record is durable once it is in this replica's page cache. It is synced only at a clean
-    /// shutdown.
+    /// A replica counts a record as durable once the record is in its page cache. The record is
+    /// fsynced only at a clean shutdown.
     Memory,
 }
 

@@ -3,7 +3,8 @@
 use crate::error::ConfigError;
 use crate::parsed_values::Parsed;
 
-/// The value of `local.retention.*` that stands for the total retention.
+/// The value of `local.retention.ms` or `local.retention.bytes` that means "the same as
+/// `retention.ms`" or "the same as `retention.bytes`".
 const SAME_AS_TOTAL: i64 = -2;
 
 /// A topic's tiered storage settings. In all limits, −1 is unlimited.
@@ -15,15 +16,20 @@ pub struct TopicTiering {
     pub copy_disabled: bool,
     /// `remote.log.delete.on.disable`: whether remote segments are deleted once tiering is off.
     pub delete_on_disable: bool,
-    /// `local.retention.ms`, or `retention.ms` if that is −2.
+    /// `local.retention.ms`: how long a tiered topic's records stay on the broker's disk. If the
+    /// option is −2, this field holds `retention.ms`.
     pub local_retention_ms: i64,
-    /// `local.retention.bytes`, or `retention.bytes` if that is −2.
+    /// `local.retention.bytes`: how many bytes of a tiered partition stay on the broker's disk. If
+    /// the option is −2, this field holds `retention.bytes`.
     pub local_retention_bytes: i64,
-    /// `remote.copy.lag.ms`, or the local retention if that is −1.
+    /// `remote.copy.lag.ms`: the age at which a closed segment is uploaded to tiered storage. If
+    /// the option is −1, this field holds the local retention time.
     pub copy_lag_ms: i64,
-    /// `remote.copy.lag.bytes`, or the local retention if that is −1.
+    /// `remote.copy.lag.bytes`: a closed segment is uploaded to tiered storage once this many bytes
+    /// of newer records follow it. If the option is −1, this field holds the local retention size.
     pub copy_lag_bytes: i64,
-    /// `keld.remote.roll.ms`: how long records may stay in the active segment.
+    /// `keld.remote.roll.ms`: the longest that a tiered topic's records stay in the active segment,
+    /// which is never uploaded.
     pub roll_ms: i64,
 }
 

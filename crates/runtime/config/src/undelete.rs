@@ -1,28 +1,34 @@
-//! The pseudo option by which a CreateTopics request undeletes a topic (`docs/design/undelete.md`).
+//! Topic undeletion. A CreateTopics request brings back a deleted topic by setting the special
+//! topic config `keld.undelete` (`docs/design/undelete.md`).
 
 use keld_types::{LeaderEpoch, TopicId};
 use std::fmt;
 
-/// The value of [`Undelete::OPTION`], written `<topic id>:<leader epoch>`.
+/// A request to undelete a topic. It is the value of the topic config [`Undelete::OPTION`], written
+/// `<topic id>:<leader epoch>`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Undelete {
     /// The id of the deleted topic.
     pub topic_id: TopicId,
-    /// The first leader epoch of the new partitions. It exceeds every epoch of the deleted ones.
+    /// The leader epoch at which the undeleted topic's partitions start. It exceeds every leader
+    /// epoch that they had before the deletion.
     pub leader_epoch: LeaderEpoch,
 }
 
 impl Undelete {
-    /// The option's name. The controller does not store it.
+    /// The topic config with which a CreateTopics request asks to undelete a topic. The controller
+    /// does not store it with the topic's configs.
     pub const OPTION: &str = "keld.undelete";
 
-    /// The cluster-wide option that lists the ids of the deleted topics to erase at once.
+    /// The cluster-wide option that lists the IDs of deleted topics whose data must be erased now,
+    /// instead of being kept for a possible undelete.
     pub const PURGED_IDS: &str = "keld.topic.purged.ids";
 
-    /// The highest accepted leader epoch. It leaves room for a hundred million elections.
+    /// The highest leader epoch at which an undeleted topic may start. It leaves room for a hundred
+    /// million elections before the epoch overflows.
     const EPOCH_MAX: i32 = i32::MAX - 100_000_000;
 
-    /// Parses the option's value.
+    /// Parses a `keld.undelete` value of the form `<topic id>:<leader epoch>`.
     pub fn parse(text: &str) -> Option<Self> {
         let (id, epoch) = text.split_once(':')?;
         let epoch = epoch.parse().ok().filter(|epoch| (0..=Self::EPOCH_MAX).contains(epoch))?;

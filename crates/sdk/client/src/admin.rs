@@ -93,7 +93,8 @@ fn by_topic<'a>(
     topics
 }
 
-/// Converts a response's top-level error code into a `Result`.
+/// Converts a response's top-level error code into a `Result`. `what` names the operation in the
+/// error message.
 fn check(
     what: &str,
     code: keld_types::ErrorCode,

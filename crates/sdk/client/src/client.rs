@@ -56,8 +56,8 @@ struct Inner {
 /// An entry of the connection pool: either an open connection to a broker, or the callers that wait
 /// while it is being opened.
 ///
-/// The connection is opened once, in its own task, so a caller that is not being polled cannot
-/// block the others. Waiters are woken in arrival order to keep a producer's requests ordered. A
+/// A separate task opens the connection, so a caller whose future is no longer polled cannot block
+/// the others. Waiters are woken in arrival order to keep a producer's requests ordered. A
 /// `tokio::sync::watch` would wake them in random order.
 #[derive(Debug)]
 enum Slot {
@@ -122,7 +122,8 @@ impl Client {
         Self::new(env, to_brokers, config)
     }
 
-    /// Like [`lazy`](Self::lazy), but reports invalid TLS or SASL settings immediately.
+    /// Creates a client that connects on its first request, like [`lazy`](Self::lazy), but fails
+    /// immediately if the TLS or SASL settings are invalid.
     pub(crate) fn checked(env: Env, config: ClientConfig) -> Result<Self, ClientError> {
         let to_brokers = protected(&env, &config.protection)
             .map_err(|error| ClientError::Misuse(error.to_string()))?;
@@ -240,7 +241,8 @@ impl Client {
         })
     }
 
-    /// Returns metadata that includes topic `name`, retrying until `api_timeout`.
+    /// Returns cluster metadata that includes the topic `name`, fetching it if it is not cached and
+    /// retrying until `api_timeout`. `create` allows the broker to create the topic automatically.
     pub(crate) async fn metadata_with(
         &self,
         name: &TopicName,
@@ -620,13 +622,15 @@ impl Client {
         answer
     }
 
-    /// Whether no broker has sent metadata yet, so that the security settings are unproven.
+    /// Whether the client has not received metadata from any broker yet. Until it has, a disconnect
+    /// may mean that its TLS or SASL settings are wrong.
     fn is_bootstrapping(&self) -> bool {
         self.state().metadata.brokers.is_empty()
     }
 
-    /// Turns a disconnect into an authentication error if the client is still bootstrapping, has no
-    /// SASL credentials, and the listener requires them.
+    /// Detects missing SASL credentials, and otherwise returns `answer` unchanged. If `answer` is a
+    /// disconnect during bootstrap and the client has no SASL credentials, this probes the listener
+    /// at `address`. If the listener requires SASL, an authentication error is returned instead.
     async fn check_sasl<T>(
         &self,
         address: &Address,

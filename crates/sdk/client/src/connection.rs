@@ -23,8 +23,9 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and negotiates API versions. If the broker closes the connection in the handshake, a
-    /// probe on the `plaintext` network checks whether the listener uses TLS at all.
+    /// Connects to the broker at `address` and negotiates API versions. If the broker closes the
+    /// connection during the handshake, a second connection checks whether the listener uses TLS at
+    /// all. That connection is opened through `plaintext`, an environment without TLS.
     pub(crate) async fn open(
         env: &Env,
         plaintext: Option<&Env>,

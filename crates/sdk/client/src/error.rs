@@ -89,7 +89,8 @@ pub enum ClientError {
     Protocol {
         /// The broker's address or ID.
         broker: String,
-        /// The API's name, or `TLS`.
+        /// The name of the Kafka API whose request failed, or `TLS` if the failure was in the TLS
+        /// layer.
         api: &'static str,
         /// A description of the failure.
         reason: String,
@@ -285,7 +286,8 @@ impl ClientError {
     }
 }
 
-/// The next step after `INVALID_RECORD`, if the broker's `message` shows which rule was broken.
+/// Returns a hint on how to fix an `INVALID_RECORD` error, if the broker's `message` shows why the
+/// record was rejected.
 fn invalid_record_advice(message: &str) -> Option<&'static str> {
     if message.contains("Compacted topic") {
         Some("give every record a key, because the topic is compacted")

@@ -43,7 +43,8 @@ pub enum RegistryCallError {
     Unavailable(String),
 }
 
-/// Fetches a resource. Returns `None` if it does not exist.
+/// Sends a GET request for `path` to the external Schema Registry and returns the JSON response.
+/// Returns `None` if the registry responds with 404.
 pub(crate) async fn fetch(
     registry: &dyn ExternalRegistry,
     path: &[&str],

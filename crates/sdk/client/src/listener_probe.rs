@@ -1,8 +1,9 @@
-//! Finds out whether a broker closed the first connection because `security.protocol` is wrong.
+//! Probes that find out whether a broker closed the client's first connection because
+//! `security.protocol` is wrong.
 //!
-//! A broker gives no reason when a client skips SASL, or starts TLS on a plaintext port. Without a
-//! second connection that asks, the client could not tell that from a restart, and would retry
-//! until its timeout.
+//! A broker gives no reason when a client skips SASL, or starts TLS on a plaintext port. Such a
+//! disconnect looks like a broker restart, so the client would retry until its timeout. A probe
+//! opens a second connection to tell the two cases apart.
 
 use crate::config::ClientConfig;
 use crate::error::{ApiError, ClientError};
@@ -13,7 +14,8 @@ use keld_types::ErrorCode;
 use keld_wire::messages::SaslHandshakeRequest;
 use keld_wire::{Message as _, Str};
 
-/// Returns an error if the listener at `address` requires SASL. `env` connects as the client does.
+/// Probes the listener at `address`, and returns an error if it requires SASL. `env` must open
+/// connections with the client's own security settings.
 pub(crate) async fn missing_sasl(
     env: &Env,
     config: &ClientConfig,
@@ -46,8 +48,9 @@ pub(crate) async fn missing_sasl(
     })
 }
 
-/// Returns an error if the listener at `address` responds without TLS. `plaintext` connects without
-/// TLS and SASL, so the probe sends no credentials.
+/// Probes the listener at `address`, and returns an error if it answers without TLS although the
+/// client expects TLS. The probe connects through `plaintext`, an environment without TLS and SASL,
+/// so it sends no credentials.
 pub(crate) async fn unexpected_plaintext(
     plaintext: &Env,
     config: &ClientConfig,

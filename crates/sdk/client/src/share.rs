@@ -49,7 +49,7 @@ enum ShareResponse {
     Acknowledged(ShareAcknowledgeResponse),
 }
 
-/// The outcome of a request to one broker.
+/// The result of a share consumer's request to one broker.
 #[derive(Debug)]
 struct CompletedRequest {
     broker: BrokerId,

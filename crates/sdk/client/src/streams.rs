@@ -211,7 +211,8 @@ async fn ask(
     shared.client.call_coordinator(&shared.config.group, request, version_max, timeout).await
 }
 
-/// Joins and sends heartbeats until the member is closed or loses its membership.
+/// Joins the streams group, then sends heartbeats until the member is closed or loses its
+/// membership.
 async fn heartbeats(shared: Arc<Shared>) {
     let mut schedule = HeartbeatSchedule::default();
     loop {

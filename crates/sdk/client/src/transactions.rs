@@ -265,8 +265,9 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Waits until no record is in flight, then checks that the transaction may be committed or
-    /// aborted, as `how` requests.
+    /// Prepares to end the transaction by waiting until no record is in flight. `how` selects a
+    /// commit or an abort. A commit fails after any error in the transaction, and an abort only
+    /// after an error that makes the producer unusable.
     async fn settle(&mut self, how: Ending) -> Result<(), TransactionError> {
         match how {
             Ending::Commit => self.producer.flush().await,

@@ -69,9 +69,9 @@ impl Queue {
         (lines, count, state.lost - state.reported)
     }
 
-    /// Records that the HTTP request with the current batch of events has finished. `reported` is
-    /// the number of dropped events that the request told the server about. `refused` is the number
-    /// of events that the server rejected.
+    /// Marks the HTTP request with the current batch of events as finished. Each request also tells
+    /// the server how many events were dropped earlier, and `reported` is that number. `refused` is
+    /// the number of events in the batch that the server rejected.
     pub(crate) fn done(&self, reported: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;

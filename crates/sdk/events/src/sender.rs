@@ -1,4 +1,5 @@
-//! The sender thread, which posts batches and retries until the pipe responds.
+//! The background thread that posts batches of events to the HTTP endpoint of a Keld pipe (a
+//! built-in connector), and retries until the endpoint responds.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};

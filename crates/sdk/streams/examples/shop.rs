@@ -227,7 +227,7 @@ impl Display for Board {
     }
 }
 
-/// Shows the reports as they change.
+/// Consumes the shop's report topics and prints the reports as they change.
 async fn show(client: &Client) -> Result<(), Box<dyn Error + Send + Sync>> {
     let config = ConsumerConfig {
         group: Some(GroupId::new("shop-window")),

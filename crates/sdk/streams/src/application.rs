@@ -62,7 +62,8 @@ pub enum ApplicationError {
     /// The HTTP server cannot listen on [`Settings::serve_at`].
     #[error("{0}")]
     Listen(String),
-    /// A transaction was aborted more than 30 times in a row.
+    /// The application cannot make progress, for example because a transaction was aborted more
+    /// than 30 times in a row.
     #[error("the same transaction was aborted repeatedly: {0}")]
     Stuck(String),
     /// The operating system could not start the threads.

@@ -60,13 +60,13 @@ pub(crate) struct Changed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AfterSave {
     InMemoryToo,
-    /// The entries leave memory when they are written to disk. This avoids a copy, but the store
-    /// must not be read until the write completes.
+    /// The state store's entries are moved out of memory when they are written to disk. This avoids
+    /// copying them, but the store must not be read until the write completes.
     OnDiskOnly,
 }
 
-/// A state store's latest timestamps and last sequence number, which are written to disk together
-/// with its entries.
+/// The counters that a state store writes to disk together with its entries: the largest timestamps
+/// that it has seen and stored, and the last sequence number that it issued.
 #[derive(Clone, Copy, Debug)]
 struct Counters {
     /// The largest timestamp of any entry written to the state store. Entries expire relative to
@@ -215,7 +215,8 @@ impl Store {
         Ok(found)
     }
 
-    /// Like `range`, as of the last commit.
+    /// Returns up to `count_max` entries with keys in `from..=to`, like `range`, but ignores the
+    /// changes since the last commit.
     pub(crate) fn committed_range(
         &mut self,
         from: &[u8],
@@ -335,8 +336,8 @@ impl Store {
         retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
     }
 
-    /// Records that the store's operator has seen a record with timestamp `time`. Returns the
-    /// largest timestamp seen before and after this call.
+    /// Advances the largest record timestamp that the state store's operator has seen to `time`, if
+    /// `time` is later. Returns that largest timestamp as `(before, after)`.
     pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
         let before = self.counters.seen;
         self.counters.seen = before.max(time);

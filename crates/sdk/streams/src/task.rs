@@ -115,9 +115,11 @@ impl Task {
         Ok(())
     }
 
-    /// Forwards the table changes since the last commit to downstream operators, if tables emit
-    /// only at commits (`Updates::Last`). The state stores are handled in topology order, so a
-    /// forwarded change affects only stores that have yet to be handled.
+    /// With `Updates::Last`, forwards the table changes since the last commit to the downstream
+    /// operators. Does nothing in other modes.
+    ///
+    /// The state stores are handled in topology order, so the changes that this causes in
+    /// downstream stores are forwarded in the same call.
     pub(crate) fn emit(&mut self) -> Result<(), StateError> {
         if !self.state.config.emits_on_commit {
             return Ok(());

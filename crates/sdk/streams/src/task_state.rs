@@ -64,7 +64,8 @@ pub(crate) enum StateError {
 }
 
 impl StateError {
-    /// Classifies a deserialization error of a stored value.
+    /// Converts a failure to deserialize a value of the state store `store` into a `StateError`. A
+    /// temporary cause, such as an unreachable Schema Registry, is told apart from a type mismatch.
     pub(crate) fn unreadable(store: &str, reason: BadData) -> Self {
         match reason.is_transient() {
             true => Self::Elsewhere(reason),
@@ -108,7 +109,7 @@ pub struct Counts {
     pub dead: u64,
 }
 
-/// A process's global tables, shared by all its tasks.
+/// The state stores of a process's global tables, which all its stream tasks share.
 #[derive(Debug)]
 pub(crate) struct Globals(Vec<Mutex<Store>>);
 

@@ -34,7 +34,7 @@ pub struct TestDriver {
     task: Task,
     globals: Arc<Globals>,
     wall_ms: i64,
-    /// The next offset of each topic.
+    /// The offset that the next record of each topic will get.
     offsets: BTreeMap<Topic, i64>,
     /// The output records that the test has not read yet, by topic. The key `None` holds the
     /// dead-letter records.
@@ -133,7 +133,8 @@ impl TestDriver {
             .unwrap_or_else(|error| unreadable(&error));
     }
 
-    /// Moves output records to their topics and processes those that the topology reads.
+    /// Delivers the stream task's output records to the test driver's topics. Records for a topic
+    /// that the topology also reads, such as a repartition topic, are processed in turn.
     fn deliver(&mut self) {
         let mut waiting: VecDeque<(Topic, Source)> = VecDeque::new();
         loop {
@@ -166,7 +167,8 @@ fn unreadable(error: &StateError) -> ! {
     panic!("{error}")
 }
 
-/// Unwraps a key or value, panicking if the test's type does not match the topic's.
+/// Unwraps the result of serializing or deserializing a record's key or value in the test driver.
+/// Panics on an error, which means that the test used the wrong type for `topic`.
 fn fitting<T>(field: Result<T, BadData>, topic: &Topic) -> T {
     field.unwrap_or_else(|error| {
         panic!("a record of {topic} does not match the requested types: {error}")
@@ -202,11 +204,12 @@ impl<K: Field, V: Field> TestTopic<'_, K, V> {
         self.driver.deliver();
     }
 
-    /// The records that were written since the last call: key, value and timestamp of each.
+    /// Returns the key, value and timestamp of each record that the topology has written to this
+    /// topic since the last call.
     ///
     /// # Panics
     ///
-    /// If the records are not of these types.
+    /// If the keys and values cannot be deserialized as `K` and `V`.
     pub fn read(&mut self) -> Vec<(K, V, i64)> {
         let found = self.driver.written.remove(&Some(self.topic.clone())).unwrap_or_default();
         let read = |record: OutputRecord| {

@@ -65,7 +65,8 @@ pub(crate) struct Reader {
     pub(crate) read: Arc<Read>,
 }
 
-/// The topic from which a store is restored.
+/// Selects the topic from which a state store is restored: its own changelog, or the source topic
+/// of its table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Log {
     /// The state store is restored from its own changelog topic.
@@ -75,8 +76,8 @@ pub(crate) enum Log {
     Source,
 }
 
-/// Functions that decode a state store's keys and values, for code that does not know the store's
-/// Rust types.
+/// Functions that serialize and deserialize a state store's keys and values, for code that does not
+/// know the store's Rust types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Types {
     /// A function that checks whether a serialized key and value can be deserialized as the state
@@ -160,9 +161,10 @@ pub(crate) struct GlobalPlan {
 /// The clock and interval that schedule a processor's punctuation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Every {
-    /// An interval of stream time, which advances only when records arrive.
+    /// The periodic callback runs at this interval of stream time, which advances only when records
+    /// arrive.
     StreamTime(Duration),
-    /// An interval of wall-clock time.
+    /// The periodic callback runs at this interval of wall-clock time.
     WallClock(Duration),
 }
 

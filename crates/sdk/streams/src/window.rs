@@ -115,7 +115,8 @@ pub(crate) struct Fixed {
 }
 
 impl Fixed {
-    /// The windows that contain `time`, earliest first. No window starts before the Unix epoch.
+    /// Returns the windows that contain the timestamp `time`, earliest first. No window starts
+    /// before the Unix epoch.
     pub(crate) fn at(self, time: i64) -> impl Iterator<Item = Window> {
         let first = (time - self.size + self.advance).max(0) / self.advance * self.advance;
         let starts = (0..).map(move |number| first.saturating_add(self.advance * number));

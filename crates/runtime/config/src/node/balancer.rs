@@ -1,5 +1,6 @@
-//! Settings of self-balancing (`keld.balancer.*`), and the state that it keeps in the cluster's
-//! configuration.
+//! Settings of the balancer (`keld.balancer.*`), which moves replicas and leaders between brokers
+//! to even out their load. The balancer also stores its moves in progress and their throttle in
+//! these options.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,63 +11,76 @@ use keld_types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
 use crate::error::ConfigError;
 use crate::parsed_values::Parsed;
 
-/// `keld.balancer.mode`.
+/// `keld.balancer.mode`: whether the cluster's balancer is off, only plans replica and leader
+/// moves, or also executes them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BalancerMode {
-    /// Measures nothing and plans nothing.
+    /// The balancer is disabled: it neither measures the brokers' load nor plans any moves.
     Off,
-    /// Plans, but moves nothing.
+    /// The balancer plans replica and leader moves and shows the plan, but does not execute it.
     Advise,
-    /// Plans and executes.
+    /// The balancer plans replica and leader moves, and executes the plan.
     On,
 }
 
-/// The settings of self-balancing.
+/// The settings of the balancer, which moves replicas and leaders between brokers to even out their
+/// load (`keld.balancer.*`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BalancerConfig {
-    /// Whether to plan, and whether to execute the plan.
+    /// Whether the balancer is off, only plans replica and leader moves, or also executes them.
     pub mode: BalancerMode,
-    /// The interval between measurements of the partitions' sizes.
+    /// The interval at which the balancer measures the partitions' sizes.
     pub interval: Duration,
-    /// How long the cluster must be stable, and an imbalance must last, before anything moves.
+    /// How long the set of brokers must be stable, and an imbalance must last, before the balancer
+    /// moves any replica or leader.
     pub settle: Duration,
-    /// How long a broker must be down before its replicas are rebuilt elsewhere.
+    /// How long a broker must be down before the balancer rebuilds its replicas on other brokers.
     pub dead_after: Duration,
-    /// The deviation from an even share that is tolerated, in percent.
+    /// How far a broker may deviate from its even share of disk use or leaders before the balancer
+    /// acts, in percent.
     pub tolerance_percent: u8,
-    /// The difference in disk use that is never worth a move, in bytes.
+    /// The difference in disk use between two brokers, in bytes, that is too small for the balancer
+    /// to move a replica.
     pub bytes_min: u64,
-    /// The highest throttle, in bytes per second per receiving broker.
+    /// The upper limit of the replication throttle with which the balancer copies replicas, in
+    /// bytes per second per receiving broker.
     pub rate_max: u64,
-    /// Brokers that should hold no replicas.
+    /// The brokers that the balancer empties by moving all their replicas to other brokers.
     pub drained: BTreeSet<BrokerId>,
-    /// Brokers that keep their replicas, but get no new ones and no leadership.
+    /// The brokers that keep their replicas, but to which the balancer gives no new replicas and no
+    /// partition leadership.
     pub demoted: BTreeSet<BrokerId>,
-    /// The replicas that the balancer is creating.
+    /// The new replicas that the balancer's reassignments in progress are copying.
     pub moves: BTreeSet<IncomingReplica>,
-    /// The current throttle of `moves`, in bytes per second per receiving broker.
+    /// The current replication throttle for the replicas that the balancer is copying, in bytes per
+    /// second per receiving broker.
     pub rate: Option<u64>,
 }
 
-/// A replica that the balancer is creating. Its text form is `topic:partition:broker`.
+/// A new replica that a reassignment by the balancer is copying to a broker. Its text form is
+/// `topic:partition:broker`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct IncomingReplica {
-    /// The partition that is copied.
+    /// The partition that gets the new replica.
     pub partition: TopicPartition,
-    /// The broker that receives the copy.
+    /// The broker that receives the new replica.
     pub broker: BrokerId,
 }
 
 impl BalancerConfig {
-    /// The name of the option for [`Self::mode`].
+    /// The name of the config option that sets the balancer's mode ([`Self::mode`]).
     pub const MODE: &str = "keld.balancer.mode";
-    /// The name of the option for [`Self::drained`].
+    /// The name of the config option that lists the brokers that the balancer must empty
+    /// ([`Self::drained`]).
     pub const DRAINED: &str = "keld.balancer.drained.brokers";
-    /// The name of the option for [`Self::demoted`].
+    /// The name of the config option that lists the brokers that get no new replicas and no
+    /// leadership from the balancer ([`Self::demoted`]).
     pub const DEMOTED: &str = "keld.balancer.demoted.brokers";
-    /// The name of the option for [`Self::moves`].
+    /// The name of the config option in which the balancer stores the replicas that it is copying
+    /// ([`Self::moves`]).
     pub const MOVES: &str = "keld.balancer.state.moves";
-    /// The name of the option for [`Self::rate`].
+    /// The name of the config option in which the balancer stores its current replication throttle
+    /// ([`Self::rate`]).
     pub const RATE: &str = "keld.balancer.state.rate";
 
     pub(super) fn new(parsed: &Parsed) -> Result<Self, ConfigError> {
@@ -101,7 +115,8 @@ impl BalancerConfig {
         })
     }
 
-    /// The throttle for the replicas that the balancer copies to `broker`, if there are any.
+    /// Returns the replication throttle, in bytes per second, for the replicas that the balancer is
+    /// copying to `broker`. Returns `None` if it is copying none there.
     pub fn rate_of(&self, broker: BrokerId) -> Option<u64> {
         self.rate.filter(|_| self.moves.iter().any(|replica| replica.broker == broker))
     }

@@ -27,13 +27,16 @@ pub struct OidcConfig {
     pub redirect_uri: String,
     /// `keld.console.oidc.scopes`: the scopes to request. They include `openid`.
     pub scopes: Vec<String>,
-    /// `keld.console.oidc.user.claim.name`, or else `sasl.oauthbearer.sub.claim.name`.
+    /// The token claim that holds the console user's name: `keld.console.oidc.user.claim.name`, or
+    /// `sasl.oauthbearer.sub.claim.name` if that is not set.
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the claim that lists the user's groups.
     pub groups_claim: String,
-    /// `sasl.oauthbearer.clock.skew.seconds`, in milliseconds.
+    /// `sasl.oauthbearer.clock.skew.seconds`, converted to milliseconds: the clock difference that
+    /// is tolerated when a token's validity period is checked.
     pub clock_skew_ms: i64,
-    /// `keld.console.oidc.truststore.location`: the provider's CAs, instead of the system's.
+    /// `keld.console.oidc.truststore.location`: the CA certificates to trust for the OpenID Connect
+    /// provider, instead of the system's.
     pub truststore: Option<PathBuf>,
     /// `keld.console.oidc.provider.logout.enable`: whether logging out also ends the provider's
     /// session.
@@ -41,7 +44,8 @@ pub struct OidcConfig {
 }
 
 impl OidcConfig {
-    /// Reads the settings. Returns `None` if single sign-on is not configured.
+    /// Reads the console's OpenID Connect settings. Returns `None` if single sign-on is not
+    /// configured.
     pub(super) fn new(parsed: &Parsed, given: &Properties) -> Result<Option<Self>, ConfigError> {
         let text = |name: &str| parsed.text_or_null(name).filter(|text| !text.is_empty());
         let required = |name: &str, by: &str| {

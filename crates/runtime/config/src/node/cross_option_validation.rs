@@ -17,7 +17,7 @@ use crate::did_you_mean::meant;
 use crate::error::ConfigError;
 use crate::parsed_values::{Parsed, normal_form};
 use crate::properties::Properties;
-use crate::removed::removed;
+use crate::removed_options::removed;
 use crate::support_level::{Support, Warning};
 use crate::synonyms::listener_base_name;
 use crate::tls_sasl::{TLS_VERSIONS, is_built_in, is_obsolete_tls, is_protection};

@@ -6,24 +6,28 @@ use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 use crate::tls_sasl::ListenerSecurityOptions;
 
-/// The HTTP endpoints that authenticate their callers and apply the ACLs. The console and the REST
-/// proxy always do.
+/// Selects which HTTP endpoints authenticate their callers and apply the ACLs. The web console and
+/// the REST proxy always do, so they have no setting here.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpAccessConfig {
-    /// The Schema Registry.
+    /// Whether the Schema Registry API authenticates its callers and applies the ACLs.
     pub registry: bool,
-    /// The Kafka Connect REST API.
+    /// Whether the Kafka Connect REST API authenticates its callers and applies the ACLs.
     pub connect: bool,
-    /// Metrics, but not health probes.
+    /// Whether the metrics endpoint authenticates its callers and applies the ACLs. Health probes
+    /// never do.
     pub metrics: bool,
-    /// The HTTP and OTLP sources of pipes that have no `source.token`.
+    /// Whether the HTTP and OTLP ingestion endpoints of pipes (built-in connectors) authenticate
+    /// their callers and apply the ACLs. This does not affect a pipe that has its own
+    /// `source.token`.
     pub sources: bool,
     /// The `ssl.principal.mapping.rules` for the client certificates of `https://` listeners.
     pub mapping_rules: String,
 }
 
 impl HttpAccessConfig {
-    /// The line of `server.properties` that enables access control on every endpoint.
+    /// The line of `server.properties` that makes every HTTP endpoint authenticate its callers and
+    /// apply the ACLs.
     pub const CLOSING_LINE: &str = "keld.http.access.control=all";
 
     pub(super) fn new(parsed: &Parsed, given: &Properties) -> Result<Self, ConfigError> {

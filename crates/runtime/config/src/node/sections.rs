@@ -1,4 +1,5 @@
-//! The sections of `NodeConfig`, each the typed form of a family of options.
+//! The groups of related settings that make up `NodeConfig`, such as socket, log, group and
+//! transaction settings, each parsed into a struct.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -29,7 +30,8 @@ pub struct LogManagerConfig {
     pub initial_task_delay_ms: i64,
     /// The free space to keep on each log directory's volume, in bytes.
     pub disk_free_min_bytes: i64,
-    /// `keld.journal.bytes`: the largest size of each log directory's journal, or 0 for none.
+    /// `keld.journal.bytes`: the size limit of each log directory's write-ahead journal, which
+    /// makes small appends to many partitions durable with one disk write. 0 disables the journal.
     pub journal_bytes: i64,
     /// `log.dir.failure.timeout.ms`: how long Kafka lets a failed log directory go unreported to
     /// the controller before it shuts down. The option has no effect in Keld.
@@ -66,11 +68,14 @@ pub struct TopicCreationConfig {
     pub num_partitions: i32,
     /// The default replication factor of new topics.
     pub default_replication_factor: i32,
-    /// The replica count up to which joining brokers raise Keld's own internal topics.
+    /// `keld.internal.topics.min.replicas`: a broker that joins the cluster adds itself as a
+    /// replica to Keld's internal topics, such as `_schemas`, if they have fewer replicas than
+    /// this.
     pub internal_replicas_min: i32,
     /// Whether topics may be deleted.
     pub delete_topic_enable: bool,
-    /// How long a deleted topic can be undeleted. 0 keeps nothing.
+    /// How long after its deletion a topic can still be undeleted, in milliseconds. With 0, a
+    /// deleted topic's data is not kept.
     pub delete_grace_ms: i64,
     /// The ids of the deleted topics to erase without waiting for the grace period.
     pub purged_ids: Vec<String>,
@@ -118,8 +123,8 @@ pub struct SocketConfig {
     /// The maximum number of connections that may be in their TLS or SASL handshake at the same
     /// time.
     pub max_handshakes: i32,
-    /// The time in milliseconds within which a client must complete a partly sent request, or send
-    /// another 64 KiB of it.
+    /// How long the node waits for the rest of a partly received request, in milliseconds. Within
+    /// this time, the client must complete the request or send another 64 KiB of it.
     pub receive_timeout_ms: i32,
     /// The maximum number of open connections per principal.
     pub max_connections_per_principal: i32,
@@ -151,7 +156,8 @@ pub(super) const LISTENER_SOCKET_OPTIONS: [&str; 3] =
 const CONGESTION_CONTROL: &str = "keld.tcp.congestion.control";
 
 impl SocketConfig {
-    /// Warns about per-IP overrides that use host names, which are not resolved.
+    /// Warns about entries of `max.connections.per.ip.overrides` that use a host name. They have no
+    /// effect, because Keld does not resolve host names.
     pub(super) fn unused_overrides(&self) -> impl Iterator<Item = Warning> {
         let hosts = self.max_connections_per_ip_overrides.keys();
         hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(|host| Warning {
@@ -241,8 +247,8 @@ pub struct RequestLimits {
     pub telemetry_max_bytes: i32,
     /// Whether API versions that Kafka marks unstable are offered.
     pub unstable_api_versions_enable: bool,
-    /// Whether the user asked for the feature levels that Kafka marks unstable. It affects only
-    /// the error message, because Keld does not run such levels.
+    /// Whether the configuration enables the feature levels that Kafka marks unstable. Keld never
+    /// runs such levels, so this setting only changes the wording of the error that rejects them.
     pub unstable_feature_versions_enable: bool,
 }
 
@@ -367,8 +373,9 @@ impl ConsumerGroupDefaults {
     }
 }
 
-/// The numeric group options that have a broker-level minimum and maximum. Each entry holds the
-/// group option's name, and the prefix and suffix of the related broker options' names.
+/// The numeric group options whose values the broker limits to a minimum and a maximum. Each entry
+/// holds the group option's name, then the prefix and the suffix from which the names of the broker
+/// options for those limits are built.
 pub(crate) const GROUP_RANGES: [(&str, &str, &str); 16] = [
     ("consumer.session.timeout.ms", "group.consumer.", "session.timeout.ms"),
     ("consumer.heartbeat.interval.ms", "group.consumer.", "heartbeat.interval.ms"),
@@ -506,7 +513,8 @@ pub struct TransactionConfig {
     pub transactional_id_expiration_ms: i32,
     /// The interval between checks for expired transactional IDs.
     pub expiration_check_interval_ms: i32,
-    /// Whether a transaction's first batch in a partition is verified with the coordinator.
+    /// Whether a partition leader asks the transaction coordinator to confirm that the partition is
+    /// part of the transaction, before it appends the transaction's first batch.
     pub partition_verification_enable: bool,
     /// How long a transactional request waits for the producer's previous transaction to complete,
     /// in milliseconds. After that, the client must retry.
@@ -635,14 +643,14 @@ pub struct HttpConfig {
     /// The listeners on which the HTTP service is served. The service is disabled if there are
     /// none.
     pub listeners: Vec<HttpListener>,
-    /// Whether the HTTP service's listeners were configured explicitly instead of by default. If
-    /// so, a port in use is an error instead of a warning.
+    /// Whether the HTTP service's listeners were set explicitly in the configuration. If they were,
+    /// a port that is already in use is an error. For the default listeners it is only a warning.
     pub explicit: bool,
 }
 
 impl HttpConfig {
-    /// Parses the listener option `name`. HTTPS listeners use `ssl.*`, overridden by
-    /// `listener.name.https.ssl.*`.
+    /// Parses the option `name`, which lists the addresses of one HTTP service. HTTPS listeners use
+    /// the `ssl.*` options, overridden by `listener.name.https.ssl.*`.
     pub(super) fn new(
         parsed: &Parsed,
         given: &Properties,

@@ -24,8 +24,8 @@ pub struct NodeSecurityConfig {
     /// `connection.failed.authentication.delay.ms`: the delay before the node closes a connection
     /// that failed to authenticate.
     pub failure_delay_ms: i32,
-    /// Whether the node has a non-loopback `PLAINTEXT` listener only because the `listeners` option
-    /// is not set and its default applies.
+    /// Whether the node accepts `PLAINTEXT` connections from other hosts only by default, because
+    /// the `listeners` option is not set.
     pub is_open_unasked: bool,
 }
 

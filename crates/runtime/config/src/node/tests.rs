@@ -253,15 +253,15 @@ fn http_is_on_loopback_unless_told_otherwise() {
     assert!(refusal("keld.http.listeners=x").contains("`host:port`"));
 }
 
-/// Returns the configuration warnings, each with its option's name, of a test node that has the
-/// extra properties `more`.
+/// Builds a test node's configuration with the extra `server.properties` lines `more`, and returns
+/// its warnings, each with the option's name.
 fn warned(more: &str) -> Vec<String> {
     let warnings = read(more).expect("valid").warnings.into_iter();
     warnings.map(|warning| format!("{} {}", warning.name, warning.message)).collect()
 }
 
-/// Returns properties that add a listener named `OUTER` on `host` to the test node's loopback
-/// listeners.
+/// Returns `server.properties` lines that give the test node its two loopback listeners and a third
+/// one, named `OUTER`, on `host` with the security protocol `protocol`.
 fn outer(protocol: &str, host: &str) -> String {
     format!(
         "listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093,OUTER://{host}:9094\n\

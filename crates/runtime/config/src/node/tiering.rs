@@ -22,11 +22,12 @@ const FOLLOWER_START: &str = "follower.fetch.last.tiered.offset.enable";
 /// A broker's tiered storage settings.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TieringOptions {
-    /// The object store.
+    /// The address and credentials of the object store that holds the tiered segments.
     pub store: RemoteStoreOptions,
     /// The settings with which `__remote_log_metadata` is created.
     pub metadata_topic: RemoteMetadataTopic,
-    /// `remote.log.manager.task.interval.ms`: the interval between checks of each partition.
+    /// `remote.log.manager.task.interval.ms`: the interval at which each tiered partition is
+    /// checked for segments to upload or delete.
     pub task_interval_ms: u64,
     /// `remote.log.manager.task.retry.backoff.ms`: the first backoff after a failure.
     pub retry_backoff: Duration,
@@ -41,9 +42,13 @@ pub struct TieringOptions {
     pub deletions_max: u64,
     /// `keld.remote.upload.part.bytes`: the size of each part of a multipart upload.
     pub part_bytes: u64,
-    /// `remote.log.manager.copy.max.bytes.per.second` and its window.
+    /// The broker's rate limit for uploads to tiered storage
+    /// (`remote.log.manager.copy.max.bytes.per.second`), with the window over which the rate is
+    /// measured.
     pub copy_quota: RemoteQuota,
-    /// `remote.log.manager.fetch.max.bytes.per.second` and its window.
+    /// The broker's rate limit for reads from tiered storage
+    /// (`remote.log.manager.fetch.max.bytes.per.second`), with the window over which the rate is
+    /// measured.
     pub fetch_quota: RemoteQuota,
     /// `remote.fetch.max.wait.ms`: how long a fetch waits for remote data.
     pub fetch_max_wait_ms: u64,
@@ -59,37 +64,41 @@ pub struct TieringOptions {
     pub cache_bytes: u64,
     /// `keld.remote.cache.dir`: the directory of the disk cache, if set.
     pub cache_dir: Option<PathBuf>,
-    /// `keld.remote.cache.chunk.bytes`: the unit of downloads.
+    /// `keld.remote.cache.chunk.bytes`: the size of each download from a segment in tiered storage.
     pub chunk_bytes: u64,
     /// `keld.remote.read.ahead.bytes`: how far downloads run ahead of a consumer.
     pub read_ahead_bytes: u64,
-    /// `follower.fetch.last.tiered.offset.enable`, or true if that is not set.
+    /// `follower.fetch.last.tiered.offset.enable`: whether an empty follower of a tiered topic
+    /// copies only the records that have not been uploaded yet. It is `true` if the option is not
+    /// set.
     pub follower_starts_at_pending_upload: bool,
 }
 
 /// A rate limit of tiered storage (KIP-956).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RemoteQuota {
-    /// The limit for the whole broker.
+    /// The broker-wide limit on tiered storage uploads or downloads, in bytes per second.
     pub bytes_per_second: u64,
-    /// The time over which the rate is averaged.
+    /// The time window over which the tiered storage upload or download rate is averaged.
     pub window: Duration,
 }
 
-/// The `rlmm.config.remote.log.metadata.topic.*` options.
+/// The settings with which the topic `__remote_log_metadata` is created
+/// (`rlmm.config.remote.log.metadata.topic.*`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RemoteMetadataTopic {
     /// The number of partitions.
     pub partitions: i32,
     /// The replication factor. `None` selects three, or the number of brokers if that is lower.
     pub replication_factor: Option<i16>,
-    /// The topic's `min.insync.replicas`, if set.
+    /// The `min.insync.replicas` of `__remote_log_metadata`, if set.
     pub min_isr: Option<i16>,
-    /// The topic's `retention.ms`.
+    /// The `retention.ms` of `__remote_log_metadata`.
     pub retention_ms: i64,
 }
 
-/// Whether topics may be tiered. A controller needs only this switch, and no store.
+/// Whether tiered storage is enabled, so that topics may use it. A controller needs only this flag,
+/// and no object store settings.
 pub(super) fn is_enabled(parsed: &Parsed, given: &Properties) -> bool {
     match given.contains(SYSTEM_SWITCH) {
         true => parsed.boolean(SYSTEM_SWITCH),
@@ -97,7 +106,8 @@ pub(super) fn is_enabled(parsed: &Parsed, given: &Properties) -> bool {
     }
 }
 
-/// Whether `name` is passed to one of Kafka's tiered storage plugins.
+/// Whether the option `name` has the prefix of the options that Kafka passes to its tiered storage
+/// plugins, such as `rsm.config.`.
 pub(super) fn is_plugin_option(given: &Properties, name: &str) -> bool {
     let storage = given.get("remote.log.storage.manager.impl.prefix").unwrap_or("rsm.config.");
     name.starts_with(storage.trim()) || name.starts_with(metadata_prefix(given))
@@ -108,7 +118,8 @@ fn metadata_prefix(given: &Properties) -> &str {
 }
 
 impl TieringOptions {
-    /// Returns `None` if tiered storage is off or the node is not a broker.
+    /// Reads the node's tiered storage settings. Returns `None` if tiered storage is off or the
+    /// node is not a broker.
     pub(super) fn new(
         parsed: &Parsed,
         given: &Properties,
@@ -178,7 +189,8 @@ impl TieringOptions {
         }))
     }
 
-    /// Checks the rules that involve the node's log directories and topic defaults.
+    /// Checks that an object store on the file system is not inside one of `log_dirs`, and that the
+    /// topic defaults' local retention does not exceed their total retention.
     pub(super) fn check(
         &self,
         log_dirs: &[PathBuf],

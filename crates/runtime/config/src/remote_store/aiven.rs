@@ -5,13 +5,15 @@ use crate::error::ConfigError;
 use crate::properties::Properties;
 use crate::support_level::Warning;
 
-/// The option that names the object store. It takes precedence over the plugin's options.
+/// The option that gives the object store's address. It takes precedence over the options of
+/// Aiven's tiered storage plugin.
 pub(crate) const LOCATION: &str = "keld.remote.location";
 
 const CLASS_OPTION: &str = "remote.log.storage.manager.class.name";
 const PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 
-/// Plugin options, each with the `keld.remote.*` option that it sets.
+/// A table that maps options of Aiven's tiered storage plugin to their `keld.remote.*` equivalents,
+/// which are listed without that prefix.
 type Synonyms = &'static [(&'static str, &'static str)];
 
 const COMMON_SYNONYMS: Synonyms = &[("chunk.size", "cache.chunk.bytes")];
@@ -36,8 +38,9 @@ const AZURE_SYNONYMS: Synonyms = &[
     ("storage.azure.account.key", "secret.access.key"),
 ];
 
-/// Plugin options that select a format or an authentication method that Keld lacks, with their
-/// harmless value.
+/// The options of Aiven's tiered storage plugin that select a segment format or an authentication
+/// method that Keld lacks. Each entry holds the option name, the only value that Keld accepts and
+/// the explanation for the error.
 const UNSUPPORTED: [(&str, &str, &str); 4] = [
     ("encryption.enabled", "false", "Keld cannot read or write encrypted segments"),
     ("segment.format", "kafka", "Keld stores segments only in Kafka's format"),
@@ -45,7 +48,8 @@ const UNSUPPORTED: [(&str, &str, &str); 4] = [
     ("storage.azure.sas.token", "", "use the account name and key"),
 ];
 
-/// The plugin's options that have not been translated yet, without their prefix.
+/// The options of Aiven's tiered storage plugin that have not been translated to Keld's yet,
+/// without their prefix (`rsm.config.` by default).
 struct PluginOptions {
     prefix: String,
     unread: Properties,
@@ -71,8 +75,9 @@ impl PluginOptions {
     }
 }
 
-/// Returns `given` with the `keld.remote.*` options that the plugin's options imply, and a warning
-/// for each plugin option without effect. An explicit `keld.remote.*` option takes precedence.
+/// Translates the options of Aiven's tiered storage plugin in `given`. Returns a copy of `given`
+/// with the equivalent `keld.remote.*` options added, and a warning for each plugin option that has
+/// no effect. An explicit `keld.remote.*` option takes precedence.
 pub(crate) fn translate(given: &Properties) -> Result<(Properties, Vec<Warning>), ConfigError> {
     let set = |name: &str| given.get(name).map(str::trim).filter(|value| !value.is_empty());
     let prefix = set("remote.log.storage.manager.impl.prefix").unwrap_or("rsm.config.");
@@ -138,7 +143,9 @@ pub(crate) fn translate(given: &Properties) -> Result<(Properties, Vec<Warning>)
     Ok((translated, warnings))
 }
 
-/// The location that the plugin's options describe, and the synonyms of that backend.
+/// Translates the storage backend options of Aiven's tiered storage plugin into a
+/// `keld.remote.location` value. Also returns the table that maps that backend's other options to
+/// Keld's.
 fn backend(plugin: &mut PluginOptions) -> Result<(String, Synonyms), ConfigError> {
     let class = plugin.require("storage.backend.class")?;
     let (scheme, root, synonyms) = match class.rsplit('.').next().unwrap_or_default() {
@@ -159,7 +166,8 @@ fn backend(plugin: &mut PluginOptions) -> Result<(String, Synonyms), ConfigError
     }
 }
 
-/// The value of `keld.remote.credentials` for the plugin's AWS credentials provider.
+/// Translates the AWS credentials provider that Aiven's tiered storage plugin is configured with
+/// into a value of `keld.remote.credentials`.
 fn credentials(plugin: &mut PluginOptions) -> Result<Option<&'static str>, ConfigError> {
     const OPTION: &str = "storage.aws.credentials.provider.class";
     let Some(class) = plugin.take(OPTION) else { return Ok(None) };

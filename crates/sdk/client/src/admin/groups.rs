@@ -71,7 +71,8 @@ pub struct GroupMember {
     pub host: String,
     /// The assigned partitions, if the member is a consumer.
     pub assignment: Vec<TopicPartition>,
-    /// The member epoch and the target assignment. `None` for classic groups.
+    /// The member's epoch, and the partitions that the coordinator wants it to own (its target
+    /// assignment). `None` for classic groups.
     pub target: Option<(i32, Vec<TopicPartition>)>,
     /// The member's assignment as encoded in the classic group protocol. Empty for other group
     /// types.
@@ -437,7 +438,7 @@ pub(crate) fn is_coordinator_error(code: ErrorCode) -> bool {
     )
 }
 
-/// Builds an OffsetCommit request without a member ID or generation.
+/// Builds an OffsetCommit request for a group, leaving the member ID and generation unset.
 pub(crate) fn commit_request(
     group: &GroupId,
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
@@ -466,8 +467,8 @@ pub(crate) fn commit_request(
     }
 }
 
-/// Fetches a group's committed offsets. If `stable` is set, waits for open transactions that
-/// contain offsets of the group to end.
+/// Fetches a group's committed offsets. If `stable` is set and an open transaction has pending
+/// offset commits for the group, waits until that transaction ends.
 pub(crate) async fn fetch_offsets(
     admin: &Admin,
     group: &GroupId,

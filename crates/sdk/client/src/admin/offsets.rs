@@ -242,7 +242,8 @@ impl Admin {
     }
 }
 
-/// Whether `code` is a transient leadership error. An unknown topic is final and is not retried.
+/// Whether `code` is a transient error about a partition's leader, after which the request is
+/// retried. An unknown topic is not such an error.
 fn is_leader_error(code: ErrorCode) -> bool {
     matches!(
         code,

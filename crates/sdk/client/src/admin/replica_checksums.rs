@@ -38,7 +38,8 @@ pub struct ReplicaPart {
 }
 
 impl Admin {
-    /// Reads batch checksums from the replicas on `broker`, leader or not, starting at `from`.
+    /// Reads record batch checksums from the replicas on `broker`, whether they are leaders or
+    /// followers. `from` lists the partitions and the offset at which to start in each.
     ///
     /// `bytes_max` limits the bytes per partition, and the broker waits up to `wait` for data.
     pub async fn read_replicas(

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 pub struct ShareGroupOffset {
     /// The share-partition start offset: all earlier records are acknowledged or archived.
     pub start_offset: Offset,
-    /// The partition's leader epoch in the stored share state.
+    /// The partition's leader epoch, as recorded in the share group's persisted state.
     pub leader_epoch: i32,
     /// The number of records in the partition that the share group has yet to finish processing, if
     /// the broker reports it.

@@ -93,7 +93,8 @@ pub struct AbortedTransaction {
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: i16,
-    /// The coordinator epoch. Must be at least that of the producer's last marker.
+    /// The transaction coordinator epoch to write in the abort marker. It must be at least the
+    /// coordinator epoch of the producer's last transaction marker in the partition.
     pub coordinator_epoch: i32,
 }
 

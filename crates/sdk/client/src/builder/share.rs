@@ -32,7 +32,8 @@ impl ShareConsumerBuilder {
         /// `share.acquire.mode=record_limit`: never acquire more than `poll_records_max` records.
         /// If `false`, whole batches are acquired, which is cheaper. Default: `false`.
         strict_record_limit(enable: bool) => config.is_strict;
-        /// `max.poll.records`: the records to acquire per fetch. Default: 500.
+        /// `max.poll.records`: the number of records that a share consumer acquires per fetch.
+        /// Default: 500.
         poll_records_max(records: i32) => config.poll_records_max;
         /// `fetch.min.bytes`: the broker waits for this many bytes before it responds. Default: 1.
         fetch_bytes_min(bytes: i32) => config.fetch_bytes_min;

@@ -35,10 +35,11 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// The character between the assignor name and an optional tag in a JoinGroup protocol name. The
-/// tag (`ConsumerConfig::kin`) makes the group reject members that have a different tag.
+/// The character that separates the assignor name from an optional tag (`ConsumerConfig::kin`) in a
+/// JoinGroup protocol name. Because the tag is part of the protocol name, the group rejects a
+/// member whose tag differs.
 const TAG_SEPARATOR: char = ':';
-/// Added to the rebalance timeout to get the JoinGroup request timeout.
+/// The margin by which the timeout of a JoinGroup request exceeds the rebalance timeout.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 /// The result of successfully joining a classic consumer group, including the member's assigned

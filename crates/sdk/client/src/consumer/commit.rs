@@ -20,9 +20,9 @@ pub(super) enum Committer {
     Standalone,
 }
 
-/// Returns the error for an offset commit by a consumer that was evicted from group `id`. The
-/// commit must not be sent: once the group is empty, the coordinator would accept it as coming from
-/// a non-member and overwrite newer offsets.
+/// Returns the error for an offset commit by a consumer that was evicted from group `id`. Such a
+/// commit must not be sent. If the group had become empty, the coordinator would accept it as a
+/// standalone consumer's commit, and it would overwrite newer offsets.
 pub(super) fn not_a_member(id: &GroupId) -> ClientError {
     let message = "this consumer is not a member of the group; poll again to rejoin";
     ClientError::Api {

@@ -72,7 +72,7 @@ pub struct StoredBatches {
     pub next: Offset,
 }
 
-/// The partition's data from one Fetch response.
+/// The record batches and offsets that one Fetch response returned for the partition.
 struct Fetched {
     bytes: Bytes,
     high_watermark: Offset,
@@ -85,7 +85,8 @@ struct Fetched {
 /// at the offset that the caller expects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Append {
-    /// The records are committed, starting at the expected offset.
+    /// The conditional append succeeded: the records are committed, starting at the expected
+    /// offset.
     Written,
     /// The log does not end at the expected offset, so nothing was written. The caller should read
     /// the new records and try again.
@@ -100,9 +101,11 @@ impl SharedLog {
         Self { reader, writer, partition, read_bytes_max: READ_BYTES_MAX }
     }
 
-    /// Creates a handle for reading and appending to `partition` that shares the connections of
-    /// `client`. Each read returns up to `read_bytes_max` bytes. Do not use it for reads that wait
-    /// for new records, because they would block the shared connections.
+    /// Creates a handle for reading and appending to `partition`. Each read returns up to
+    /// `read_bytes_max` bytes.
+    ///
+    /// The handle shares the connections of `client`. Do not use it for reads that wait for new
+    /// records, because they would block the client's other requests.
     pub fn sharing(client: &Client, partition: TopicPartition, read_bytes_max: i32) -> Self {
         Self { reader: client.clone(), writer: client.clone(), partition, read_bytes_max }
     }
@@ -149,12 +152,13 @@ impl SharedLog {
         Ok(self.sifted_batches(from, isolation, None).await?.0)
     }
 
-    /// Reads whole record batches like [`stored_batches_for`](Self::stored_batches_for), optionally
-    /// filtered by the broker. `sought` holds the filter and the offset at which the broker stops
-    /// filtering.
+    /// Reads whole record batches like [`stored_batches_for`](Self::stored_batches_for), with
+    /// optional filtering on the broker. `sought` holds the record filter, and the offset at which
+    /// the broker stops applying it.
     ///
-    /// A Keld broker may skip batches that cannot match the filter, and report the records that it
-    /// skipped. The returned batches may still contain no match.
+    /// A Keld broker may skip batches in which no record can match the filter, and reports the
+    /// records that it skipped. The filter is approximate: a returned batch may contain no matching
+    /// record.
     pub async fn sifted_batches(
         &self,
         from: Offset,
@@ -258,8 +262,9 @@ impl SharedLog {
         self.offset(EARLIEST).await
     }
 
-    /// Whether `offset` is only in tiered storage. A response without records is then no gap in the
-    /// log: the broker is still downloading them.
+    /// Whether the record at `offset` exists only in tiered storage. If so, an empty Fetch response
+    /// does not mean that the log has a gap there. It means that the broker is still downloading
+    /// the records.
     async fn is_remote(&self, offset: Offset) -> Result<bool, ClientError> {
         match self.offset(EARLIEST_LOCAL).await {
             Ok(local_start) => Ok(offset < local_start),

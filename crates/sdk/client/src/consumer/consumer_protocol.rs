@@ -65,9 +65,9 @@ struct State {
     /// The error that ended the consumer's group membership. It is kept here until `poll` returns
     /// it to the application.
     failure: Option<ClientError>,
-    /// Whether the consumer must still send a heartbeat that leaves the group. Set when the
-    /// consumer has lost its membership but the coordinator may not know that. A static member
-    /// cannot rejoin before it has left.
+    /// Whether the consumer must send a leave-group heartbeat before it rejoins. Set when the
+    /// consumer has given up its membership, but the coordinator may still count it as a member. A
+    /// static member cannot rejoin until it has left.
     must_leave: bool,
     is_running: bool,
     is_closed: bool,
@@ -162,9 +162,9 @@ impl Member {
         self.0.state().failure.take()
     }
 
-    /// Returns whether the consumer has lost its group membership since the last call. If so, the
-    /// consumer now starts to rejoin the group. It does not rejoin while `poll` has yet to return
-    /// the error that ended the membership.
+    /// Returns whether the consumer has lost its group membership since the last call, and if so
+    /// starts to rejoin the group. If an error ended the membership, the rejoin is postponed until
+    /// `poll` has returned that error to the application.
     pub(super) fn take_lost(&self) -> bool {
         let mut state = self.0.state();
         if state.failure.is_some() {

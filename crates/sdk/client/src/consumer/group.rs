@@ -53,8 +53,9 @@ impl Group {
         }
     }
 
-    /// Returns the group ID, member ID and generation to send with an offset commit. Fails for a
-    /// member that has lost its membership.
+    /// Returns the group ID, member ID and generation to send with an offset commit. `committer`
+    /// says whether the consumer commits as a group member or standalone. Fails for a member that
+    /// has lost its membership.
     pub(super) fn metadata(&self, committer: Committer) -> Result<GroupMetadata, ClientError> {
         match (committer, self) {
             (Committer::Standalone, _) => Ok(GroupMetadata::standalone(self.id().clone())),

@@ -44,9 +44,9 @@ struct Queue {
     /// The producer ID and epoch that the partition's sequence numbers belong to. Set when the
     /// partition's first batch is sent.
     identity: Option<ProducerIdentity>,
-    /// Whether the producer ID can no longer be used for this partition. The partition then waits
-    /// for its in-flight batches, gets a new ID and restarts at sequence 0. Other partitions keep
-    /// the old ID, because brokers track sequences per partition.
+    /// Whether the partition can no longer use its producer ID. If so, it waits for its in-flight
+    /// batches to finish, then switches to a new producer ID and restarts at sequence 0. Other
+    /// partitions keep the old ID, because brokers track sequences per partition.
     is_identity_lost: bool,
     next_sequence: i32,
     /// The base sequence and record count of permanently failed batches, which leave sequence gaps.

@@ -79,8 +79,8 @@ pub(super) enum BatchBytes {
     /// The batch's records, not yet compressed.
     Records(Box<BatchBuilder>),
     Encoded(RecordBatch),
-    /// The header (checksum not yet computed) and payload of a batch read from a log. The payload
-    /// is sent without copying.
+    /// An already encoded batch that was read from a log, as its header and its payload. The
+    /// header's checksum has not been computed yet. The payload is sent without copying.
     Stored(BatchHeader, Bytes),
 }
 

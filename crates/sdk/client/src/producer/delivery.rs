@@ -21,9 +21,9 @@ pub struct Delivery {
     /// The record's index in its batch.
     place: usize,
     timestamp: i64,
-    /// Locates this future's waker in the batch's list of wakers, once it is registered. The first
-    /// number is how many results the batch had at registration, and the second is the index in the
-    /// list.
+    /// The position of this future's waker in the batch's list of wakers, once it is registered, as
+    /// `(results, index)`. `index` is valid only while the batch still has exactly `results`
+    /// delivery results.
     waits: Option<(usize, usize)>,
 }
 
@@ -127,8 +127,8 @@ impl Promise {
         self.records.len()
     }
 
-    /// Returns the index, in the original unsplit batch, of the first record whose delivery this
-    /// promise reports.
+    /// Returns the index of the first record whose delivery this promise reports. The index refers
+    /// to the original batch, before any split.
     pub(super) fn first(&self) -> usize {
         self.records.start
     }

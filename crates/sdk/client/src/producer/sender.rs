@@ -291,7 +291,9 @@ impl Sender {
         }
     }
 
-    /// Refreshes metadata after a failure, for leaderless topics, or when it is stale.
+    /// Refreshes the cluster metadata if needed: when a refresh that was scheduled after a failure
+    /// is due, when the cache is stale, or when `leaderless` lists topics with a partition that has
+    /// no leader.
     async fn refresh(&mut self, leaderless: BTreeSet<TopicName>) {
         let client = self.shared.client.clone();
         let now = self.now();

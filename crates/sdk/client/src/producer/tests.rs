@@ -148,7 +148,7 @@ fn a_closed_producer_takes_nothing() {
     assert_eq!(refused.map(|_| ()), Err(ClientError::Closed));
 }
 
-/// Each delivery's offset or error message.
+/// Returns the outcome of each completed `Delivery`: the record's offset, or the error message.
 fn told(deliveries: Vec<Delivery>) -> Vec<Result<i64, String>> {
     let told = deliveries.into_iter().map(|delivery| {
         let told = futures_util::FutureExt::now_or_never(delivery).expect("it is known");

@@ -33,13 +33,15 @@ impl Producer {
         self.handle.shared.accumulator().failure()
     }
 
-    /// Fails the unsent records and waits until nothing is in flight.
+    /// Prepares the open transaction for an abort: fails its unsent records, and waits until no
+    /// record is in flight.
     pub(crate) async fn abandon(&self) {
         self.handle.shared.accumulator().abandon();
         self.flush().await;
     }
 
-    /// Chooses the record's partition. The caller must then send the record to that partition.
+    /// Chooses the partition for `record` without sending it. The caller must then send the record
+    /// to that partition.
     pub(crate) async fn partition_of(
         &self,
         record: &ProducerRecord,

@@ -42,8 +42,8 @@ pub struct ShareConsumerConfig {
     /// `share.acquire.mode=record_limit`: never acquire more than `poll_records_max` records. If
     /// `false`, whole batches are acquired, which is cheaper. Default: `false`.
     pub is_strict: bool,
-    /// `max.poll.records`: the records to acquire per fetch, a soft limit unless `is_strict`.
-    /// Default: 500.
+    /// `max.poll.records`: the number of records to acquire per fetch. Unless `is_strict` is set,
+    /// the broker may exceed it to acquire whole batches. Default: 500.
     pub poll_records_max: i32,
     /// `fetch.min.bytes`: the broker waits for this many bytes before it responds. Default: 1.
     pub fetch_bytes_min: i32,

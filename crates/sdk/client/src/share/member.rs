@@ -39,7 +39,7 @@ struct Shared {
 struct State {
     epoch: i32,
     topics: BTreeSet<TopicName>,
-    /// The subscription that the coordinator has acknowledged.
+    /// The subscribed topics that the group coordinator has confirmed receiving in a heartbeat.
     sent_topics: Option<BTreeSet<TopicName>>,
     assignment: BTreeSet<TopicIdPartition>,
     failure: Option<ClientError>,

@@ -36,7 +36,7 @@ pub(super) struct Session {
     /// The partitions that the broker currently has registered in this share session.
     registered: BTreeSet<TopicIdPartition>,
     pending_acks: PendingAcks,
-    /// The partitions with acknowledgements in the in-flight request.
+    /// The partitions whose acknowledgements were sent in the share session's in-flight request.
     sent: Vec<TopicIdPartition>,
 }
 
@@ -80,8 +80,9 @@ impl Session {
         self.epoch != INITIAL_EPOCH
     }
 
-    /// Starts over after the broker has lost the share session and released its records. Returns
-    /// the partitions whose acknowledgements were lost with it.
+    /// Resets the client's share session after the broker has lost the session and released its
+    /// acquired records. Returns the partitions whose pending or in-flight acknowledgements are
+    /// lost as a result.
     pub(super) fn reset(&mut self) -> Vec<TopicIdPartition> {
         self.epoch = INITIAL_EPOCH;
         self.registered.clear();
@@ -90,7 +91,8 @@ impl Session {
         lost
     }
 
-    /// Returns the partitions that had acknowledgements in the completed request.
+    /// Removes and returns the partitions whose acknowledgements were sent in the share session
+    /// request that has just completed.
     pub(super) fn take_sent(&mut self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.sent)
     }

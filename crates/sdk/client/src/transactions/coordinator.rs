@@ -90,7 +90,7 @@ impl Coordinator {
         })
     }
 
-    /// Adds a partition to the transaction.
+    /// Adds `partition` to the producer's open transaction with an AddPartitionsToTxn request.
     pub(super) async fn add_partition(
         &self,
         identity: ProducerIdentity,

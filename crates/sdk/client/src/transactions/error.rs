@@ -16,7 +16,8 @@ pub enum TransactionError {
     /// The transaction cannot be committed. Abort it, then begin the next one.
     #[error("the transaction must be aborted: {0}")]
     Abortable(ClientError),
-    /// The outcome of the call is unknown. Repeat the same call.
+    /// It is unknown whether the transactional producer's call took effect. Repeat the same call to
+    /// find out.
     #[error("the outcome is unknown, so repeat the call: {0}")]
     Unanswered(ClientError),
     /// The call is not valid in the producer's current state, which is unchanged.

@@ -256,7 +256,8 @@ fn damage_is_an_error_after_what_came_before_it() {
         .expect("works");
 }
 
-/// The time needed to read 300 records of partition 0 while `partitions` are assigned.
+/// Measures how long a consumer takes to read 300 records from partition 0 when it is assigned the
+/// partitions `partitions`.
 fn time_to_read(partitions: &'static [i32]) -> Duration {
     let (simulation, broker, _server, process) = world(8, 0);
     fill(&broker, 0, 300);
@@ -280,8 +281,8 @@ fn a_busy_partition_is_read_as_fast_beside_a_quiet_one() {
     assert!(beside < alone * 2, "{beside:?} instead of {alone:?}");
 }
 
-/// Measures how long the consumer takes to read a partition after `wanted_anew` resumes it or seeks
-/// in it, while the broker is delaying an earlier fetch.
+/// Measures how long the consumer takes to read a partition while the broker is delaying an earlier
+/// fetch. The callback `wanted_anew` starts the read, by resuming the partition or seeking in it.
 fn time_behind_a_held_fetch(wanted_anew: fn(&mut Consumer) -> Result<(), ClientError>) -> Duration {
     let (simulation, broker, _server, process) = world(9, 30);
     let env = process.env().clone();

@@ -305,9 +305,11 @@ fn a_network_that_goes_and_comes_back_loses_nothing() {
     assert_eq!(all, (0..400).collect::<Vec<_>>());
 }
 
-/// Checks that the producer reconnects to a restarted broker. A caller that starts to open a
-/// connection and is then not polled must not block other callers, or in-flight requests and the
-/// producer's metadata requests would deadlock.
+/// Checks that the producer reconnects to a restarted broker.
+///
+/// This guards against a deadlock between in-flight requests and the producer's metadata requests:
+/// a future that starts to open a connection and is then no longer polled must not block the others
+/// that need that connection.
 #[test]
 fn a_broker_that_is_killed_and_comes_back_is_found_again() {
     for seed in 0..40 {

@@ -32,7 +32,9 @@ async fn start(client: &Client) -> Result<TransactionalProducer, TransactionErro
     TransactionalProducer::init(client, config, transactions).await
 }
 
-/// Runs `work` against a broker with two partitions, and returns the broker for inspection.
+/// Runs `work` in a simulation against a fake broker with two partitions and the
+/// `transaction.version` level `level`. `faults` holds the faults to inject into Produce requests
+/// and into coordinator requests. Returns the output of `work`, and the broker for inspection.
 fn run<T, F>(level: i16, seed: u64, faults: &[Vec<Fault>; 2], work: fn(Env) -> F) -> (T, FakeBroker)
 where
     T: Send + 'static,

@@ -135,7 +135,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Process {
-    /// Opens the state database. Blocks the thread.
+    /// Creates the state that an application instance's threads share. Blocks the thread while it
+    /// opens the on-disk state database.
     pub(super) fn new(
         env: Env,
         settings: Settings,

@@ -95,9 +95,9 @@ impl Restorer {
         TopicPartition::new(name, PartitionIndex::new(self.at.partition))
     }
 
-    /// Returns the high watermarks of the stream task's changelog partitions. The restore reads up
-    /// to these offsets with `read_committed`, so it waits until any open transaction of a dead
-    /// instance is aborted.
+    /// Returns the high watermarks of the changelog partitions of `stores`. The restore reads up to
+    /// these offsets with `read_committed`. It therefore waits until any transaction that a dead
+    /// application instance left open has been aborted.
     async fn ends(
         &self,
         stores: &[StoreId],
@@ -143,7 +143,8 @@ impl Restorer {
     }
 
     /// Attaches a state store to its on-disk storage (keyspace). Returns the snapshot stored there
-    /// if it is usable, and otherwise clears the keyspace.
+    /// if it is usable for the changelog with the topic ID `topic` and the end offset `end`.
+    /// Otherwise clears the keyspace.
     async fn open(
         &mut self,
         id: StoreId,
@@ -279,9 +280,9 @@ impl Restorer {
         }
     }
 
-    /// Finishes restoring a task by reading its changelogs to their ends. A table that is restored
-    /// from its source topic is read only up to its offset in `starts`, at which the task resumes
-    /// processing.
+    /// Finishes restoring a stream task by reading its changelog topics to their ends. `starts`
+    /// holds the offset at which the task will resume processing each input topic. A table that is
+    /// restored from its input topic is read only up to that offset.
     pub(super) async fn finish(
         mut self,
         starts: &BTreeMap<Topic, Offset>,

@@ -10,8 +10,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// Extra changelog retention beyond the window retention, as in Kafka Streams. Topics expire by
-/// wall-clock time and windows by stream time.
+/// How much longer than its windows a window store's changelog topic retains records, as in Kafka
+/// Streams. The margin is needed because topics expire records by wall-clock time, while windows
+/// expire by stream time.
 const CHANGELOG_EXTRA_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Identifies a task: one partition of one subtopology.

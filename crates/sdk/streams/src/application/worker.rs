@@ -65,9 +65,9 @@ enum WorkerError {
     /// The worker thread's local state may be inconsistent, so the worker must restart and rejoin
     /// the group as a new member.
     Restart(String),
-    /// The group rejected the worker because other members run a different topology. Those members
-    /// may be dead, so the worker keeps restarting for as long as their sessions could take to
-    /// expire.
+    /// The group rejected the worker because its other members run a different topology. Those
+    /// members may already be dead, so the worker keeps retrying until their sessions must have
+    /// expired.
     Refused(String),
     /// The on-disk state is corrupt: discard it and restart the worker.
     CorruptState(String),
@@ -76,8 +76,8 @@ enum WorkerError {
 }
 
 impl WorkerError {
-    /// Turns an error that asks to retry the transaction into one that asks to restart the worker.
-    /// Other errors are unchanged.
+    /// Converts `WorkerError::Retry`, which retries the transaction, into `WorkerError::Restart`,
+    /// which restarts the worker. Other errors are unchanged.
     fn into_restart(self) -> Self {
         match self {
             Self::Retry(reason) => Self::Restart(reason),
@@ -137,8 +137,8 @@ struct ActiveTask {
 #[derive(Debug)]
 enum Phase {
     Restoring(oneshot::Receiver<Result<Restored, ApplicationError>>),
-    /// The stream task is processing records. The second value is the task's record counts at the
-    /// time they were last added to the process's metrics.
+    /// The stream task is processing records. `Counts` holds the task's read, late and
+    /// dead-lettered record counts that have already been added to the process's metrics.
     Running(Box<Task>, Counts),
 }
 
@@ -179,7 +179,7 @@ pub(super) struct Worker {
     missing: Option<TopicName>,
     tasks: BTreeMap<TaskId, ActiveTask>,
     standbys: BTreeMap<TaskId, Standby>,
-    /// Transactions aborted since the last successful commit.
+    /// The number of transactions that the worker has aborted since its last successful commit.
     aborts: u32,
 }
 

@@ -123,7 +123,8 @@ impl<'t, K: Data, V: Data> Grouped<'t, K, V> {
     }
 }
 
-/// Attaches an operator that aggregates each record of `stream` into `store`.
+/// Adds an operator that aggregates each record of `stream` into the state store `store` with the
+/// function `add`. The operator forwards the table's updates to `out`.
 fn feed<K: Data, V: Data, A: Data>(
     stream: &Stream<'_, K, V>,
     store: StoreId,

@@ -176,9 +176,9 @@ struct Join<K, A, B, O> {
     /// `None` in an inner join. A key in this store consists of the timestamp (8 bytes), the join
     /// side (0 for right, as in Kafka Streams) and the record key.
     waiting: Option<StoreId>,
-    /// The join window as seen from the left and from the right stream, in milliseconds. A record
-    /// matches records of the other stream whose timestamps are at most this much later than its
-    /// own.
+    /// For each side of the join (left, right), how far its join window extends into the future, in
+    /// milliseconds. A record of the other stream matches only if its timestamp is at most this
+    /// much later.
     reach: [i64; 2],
     grace: i64,
     make: Box<ValueJoiner<K, A, B, O>>,
@@ -186,8 +186,9 @@ struct Join<K, A, B, O> {
 }
 
 impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
-    /// Processes a record from one side of a stream-stream join. `made` builds the join result,
-    /// with or without a matching record.
+    /// Processes a record from the side `side` (left or right) of a stream-stream join. If
+    /// `is_kept_alone` is set, the record produces a result even without a match, as in a left or
+    /// outer join. `made` builds the join result, with or without a matching record.
     fn take<V: Data>(
         &self,
         state: &mut State,
@@ -283,7 +284,8 @@ fn waiting_key(time: i64, side: usize, key: &[u8]) -> Raw {
     bytes
 }
 
-/// Splits an unmatched record's store key into timestamp, side and record key.
+/// Decodes a key of the state store in which a stream-stream join keeps its unmatched records.
+/// Returns the record's timestamp, its join side (left or right) and its key.
 fn waiting_of(at: &[u8]) -> Option<(i64, usize, &[u8])> {
     let (time, rest) = at.split_first_chunk::<8>()?;
     let (side, key) = rest.split_first()?;

@@ -53,8 +53,9 @@ pub trait Processor: Send + Sync + Sized + 'static {
     type StateKey: Data;
     /// The value type of the state store.
     type StateValue: Data;
-    /// The key type of output records. Output stays in the input's partition, so if the key
-    /// changes, call [`Stream::repartition`] before any operator that depends on partitioning.
+    /// The key type of the processor's output records. They stay in the partition of the input
+    /// record. If the processor changes the key, call [`Stream::repartition`] before any operator
+    /// that depends on partitioning.
     type OutKey: 'static;
     /// The value type of output records.
     type OutValue: 'static;

@@ -45,7 +45,7 @@ type BufferedChange<V> = (i64, Delta<V>);
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
     /// Adds an operator that delays each key's table updates by `wait` milliseconds of stream time.
     /// `since` computes the time at which the delay starts, from the key and the timestamp of its
-    /// first change.
+    /// first change. If `is_final` is set, deletions are not emitted.
     fn hold_back(
         &self,
         name: &str,

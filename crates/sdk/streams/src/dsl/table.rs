@@ -13,10 +13,11 @@ use crate::topology_graph::{Log, NodeId, StorePlan, Types};
 use std::fmt;
 use std::sync::Arc;
 
-/// The result of a table lookup: the row's timestamp and value.
+/// The result of looking up a key in a table: the row's timestamp and value, or `None` if there is
+/// no such row.
 pub(super) type Row<V> = Result<Option<(i64, V)>, Failure>;
 
-/// Looks up a key in a table.
+/// A function that looks up the row for a key in a table.
 pub(super) type View<K, V> = dyn Fn(&mut State, &K) -> Row<V> + Send + Sync;
 
 /// The latest value of each key, like Kafka Streams' `KTable`.
@@ -25,7 +26,7 @@ pub struct Table<'t, K, V> {
     pub(super) node: NodeId,
     outlet: Arc<Downstream<Update<K, V>>>,
     view: Arc<View<K, V>>,
-    /// For windowed tables, the milliseconds from a window's end until it closes.
+    /// For a windowed table, how long after a window's end the window closes, in milliseconds.
     pub(super) closes_after: Option<i64>,
 }
 

@@ -89,7 +89,8 @@ impl<'t, K: Data, V: Data> GroupedWindows<'t, K, V> {
     }
 }
 
-/// The store and output of a windowed aggregation, which several streams can feed.
+/// The state store and the downstream operators of a time window aggregation. In a cogroup, several
+/// streams share them.
 pub(super) struct WindowAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,

@@ -37,7 +37,8 @@ impl Kind {
         }
     }
 
-    /// The timestamp under which an entry is indexed, or `None` if the store needs no time index.
+    /// Returns the timestamp under which the state store indexes the entry with the key `key` and
+    /// the timestamp `entry`. Returns `None` if the store needs no time index.
     pub(super) fn time_of(self, key: &[u8], entry: i64) -> Option<i64> {
         match self {
             Self::Keys { kept } => kept.map(|_| entry),

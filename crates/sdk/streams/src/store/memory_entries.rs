@@ -25,7 +25,7 @@ pub(super) struct Slot {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum CommittedEntry {
     Known(Option<Entry>),
-    /// The key's entry as of the last commit is on disk and was not loaded into memory.
+    /// The key's entry as of the last commit is only on disk, and has not been loaded into memory.
     Stored,
 }
 

@@ -6,13 +6,13 @@
 use super::keys::Raw;
 use super::size;
 
-/// The size in bytes of each memory block in which restored changelog values are buffered. It is
-/// small enough that the allocator can reuse the memory that the state store's in-memory entries
-/// freed.
+/// The size in bytes of each memory block that buffers restored changelog values. Blocks are small
+/// so that the allocator can place them in the memory that the state store freed when it evicted
+/// its entries.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// The number of restored values that are prefetched into the CPU cache at a time, with one read
-/// per cache line of `LINE_BYTES`.
+/// The number of restored values that are prefetched into the CPU cache at a time. Prefetching
+/// reads one byte from each cache line (`LINE_BYTES`) of a value.
 const PREFETCH_COUNT: usize = 16;
 const LINE_BYTES: usize = 64;
 
@@ -65,8 +65,8 @@ impl RestoreBuffer {
         self.changes.push((Raw::from_slice(key), place));
     }
 
-    /// Calls a callback with the last restored change of each key, in key order. The change is
-    /// passed as the entry's timestamp (8 bytes) followed by its value.
+    /// Calls `take` with each key and its last restored change, in key order. The change is the
+    /// entry's timestamp (8 bytes) followed by its value, or `None` for a deletion.
     pub(super) fn try_for_each_sorted<E>(
         &self,
         mut take: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), E>,

@@ -269,8 +269,9 @@ impl Keyspace {
         time.is_none_or(|time| time >= self.horizon.load(Ordering::Relaxed))
     }
 
-    /// Writes a state store's `changes` to disk, together with the changelog position that they
-    /// reach. If there are no changes, only updates the timestamp of an old snapshot.
+    /// Writes a state store's `changes` to disk, together with `snapshot`, which holds the
+    /// changelog offset that the changes reach. If there are no changes, writes only if the stored
+    /// snapshot is old enough to need a new timestamp.
     ///
     /// Calls `freed` once the changes have left memory, before syncing. Blocks the thread.
     pub(crate) fn write(
@@ -354,12 +355,12 @@ impl Factory for RetentionFilterFactory {
 
 /// The filter that drops a state store's expired entries during one LSM compaction.
 struct RetentionFilter {
-    /// The state store's kind and the earliest timestamp that has not expired. If `None`, the
-    /// compaction keeps all entries.
+    /// The state store's kind, and the earliest timestamp that has not expired in the store. If
+    /// this is `None`, the LSM compaction keeps all entries.
     known: Option<(Kind, i64)>,
-    /// The gate at which this LSM compaction waits while state stores are being restored. The
-    /// compaction waits when it reaches its first entry and not earlier, because until then the
-    /// storage engine (`fjall`) holds locks that writers need.
+    /// Pauses this LSM compaction while state stores are being restored. The compaction pauses only
+    /// when it reaches its first entry, because until then the storage engine (`fjall`) holds locks
+    /// that writers need.
     to_ask: Option<Arc<CompactionGate>>,
 }
 

@@ -42,14 +42,15 @@ fn words(name: &str) -> Topology {
     topology
 }
 
-/// Returns the update mode of the test application `name`: one application emits every update, and
-/// the other only the last before each commit.
+/// Returns the `Updates` mode of the test application `name`. One of the test's applications emits
+/// every update, and the other only each key's last update before a commit.
 fn updates(name: &str) -> Updates {
     if name == "streams" { Updates::Each } else { Updates::Last }
 }
 
-/// When run directly, checks that an application reports an unreachable cluster. The other tests
-/// run this function in a child process as an application instance.
+/// This test has two roles. Run on its own, it checks that an application reports an unreachable
+/// cluster. The crash tests also run it in a child process, where it acts as one application
+/// instance.
 #[test]
 fn a_process_that_finds_no_cluster_says_so() {
     let Ok(orders) = std::env::var(ORDERS) else {
@@ -144,8 +145,8 @@ fn inject_fault(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, ran
     }
 }
 
-/// Runs the word count application under one group protocol while injecting faults. Continues for
-/// at least `rounds` test rounds, and until the time `until`.
+/// Runs the word count application under one group protocol while injecting faults. Stops once it
+/// has run at least `rounds` test rounds and the time `until` has passed.
 async fn count(
     (env, client, bootstrap): (&Env, &Client, &str),
     (name, folder): (&str, &Path),

@@ -39,7 +39,8 @@ struct Input {
     timestamp: i64,
 }
 
-/// Whether Kafka Streams emits some results of this topology later, and so in a different order.
+/// Whether Java's Kafka Streams emits some results of the test topology `name` later than this
+/// library does, so that the order of the output differs.
 fn is_told_late(name: &str) -> bool {
     matches!(name, "left join" | "outer join" | "outer join without grace")
 }

@@ -68,8 +68,9 @@ async fn ends(client: &Client, names: &[String]) -> BTreeMap<String, i64> {
     listed.map(end).collect()
 }
 
-/// Checks that an application has committed all of its input, apart from the last transaction
-/// marker.
+/// Checks that the application `id` has committed offsets up to the end of its input topics, which
+/// are `sources` and its internal repartition topics. A transaction marker at the end of an
+/// internal topic is not counted.
 async fn check_done(client: &Client, id: &str, sources: &[&str]) -> Result<(), String> {
     let group = GroupId::new(id);
     let read = Admin::new(client.clone()).list_group_offsets(&group, None).await;
@@ -98,7 +99,8 @@ fn topology(name: &str) -> Topology {
     topology
 }
 
-/// A node with the input records that all applications read.
+/// A test fixture: a client of the Keld node that holds the input records for all applications
+/// under test, and the runtime for that client.
 struct Fixture {
     client: Client,
     runtime: OsRuntime,

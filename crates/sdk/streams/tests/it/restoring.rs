@@ -15,7 +15,8 @@ use std::time::Duration;
 
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
 
-/// A value that counts its deserializations. A restore deserializes each row once.
+/// A test value type that counts how often it is deserialized. A restore deserializes each row
+/// once, so the count shows how many rows were restored.
 #[derive(Clone)]
 struct Row;
 

@@ -59,7 +59,7 @@ fn damage(folder: &Path) -> usize {
     count
 }
 
-/// Deletes all records of a changelog.
+/// Deletes all records of the changelog topic `changelog`.
 pub(crate) async fn forget_changes(client: &Client, changelog: &str, partitions: i32) {
     let partition = |index| {
         let topic = TopicName::new(changelog);

@@ -26,7 +26,8 @@ fn orders() -> Topology {
     topology
 }
 
-/// A join of topics that are not co-partitioned.
+/// Builds a topology that joins two topics that are not co-partitioned, because the test creates
+/// them with different partition counts.
 fn uneven() -> Topology {
     let topology = Topology::new();
     let (one, other) = (topology.stream::<String, i64>("orders"), topology.stream("odd"));

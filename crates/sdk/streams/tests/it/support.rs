@@ -12,7 +12,7 @@ use keld_types::{GroupId, IsolationLevel, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The timeout for records to arrive.
+/// How long a test waits for the expected records to arrive.
 pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The random seed. `KELD_TEST_SEED` repeats a run.
@@ -28,7 +28,7 @@ pub(crate) async fn connect(env: Env, bootstrap: String) -> Client {
     Client::connect(env, config).await.expect("the node answers")
 }
 
-/// Broker settings for fast failure detection.
+/// Broker settings for tests, with which the cluster detects a failed application instance quickly.
 pub(crate) const FAST_FAILURE_DETECTION: [(&str, &str); 9] = [
     ("group.min.session.timeout.ms", "500"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200"),

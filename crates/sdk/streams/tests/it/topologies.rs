@@ -47,7 +47,7 @@ fn raw<'t>(it: &'t Topology, topic: &str) -> Stream<'t, Text, Text> {
     it.stream(topic)
 }
 
-/// Reads `topic` as a stream that has no null values.
+/// Reads `topic` as a stream of string values that must not be null, and ignores the record keys.
 fn valued<'t>(it: &'t Topology, topic: &str) -> Stream<'t, (), String> {
     it.stream(topic)
 }
@@ -86,7 +86,8 @@ fn is_even(text: &str) -> bool {
     number(text) % 2 == 0
 }
 
-/// Derives a foreign key from a value, or `None`.
+/// Derives a test row's foreign key from its value. Returns `None` for some values, so that rows
+/// without a foreign key are tested too.
 fn foreign(value: &str) -> Option<String> {
     let number = usize::try_from(number(value)).expect("positive");
     (number != 5).then(|| ["x", "y", "xy"][number % 3].to_owned())

@@ -27,12 +27,12 @@ pub(crate) struct Transactions {
     /// Faults to inject into the next coordinator requests.
     pub(crate) faults: VecDeque<Fault>,
     epoch: i16,
-    /// The producer's previous epoch, which the fake coordinator still accepts when a request is
-    /// retried after a lost response.
+    /// The producer's previous epoch. The fake coordinator still accepts it, so that a request can
+    /// be retried after a lost response.
     epoch_before: i16,
     open: BTreeSet<(String, i32)>,
     offsets: BTreeMap<(String, i32), i64>,
-    /// Whether the last transaction committed.
+    /// `Some(true)` if the last transaction was committed, and `Some(false)` if it was aborted.
     ended: Option<bool>,
 }
 

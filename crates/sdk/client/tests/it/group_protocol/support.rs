@@ -1,4 +1,5 @@
-//! A group with a topic of the same name, and waits with a deadline.
+//! Helpers for the group protocol tests: a consumer group with its own topic, and functions that
+//! wait for a condition with a timeout.
 
 use keld_client::wire::messages::ConsumerGroupHeartbeatRequest;
 use keld_client::{
@@ -38,7 +39,8 @@ pub(super) struct TestGroup {
 }
 
 impl TestGroup {
-    /// Creates the topic and its records.
+    /// Sets up a test group named `name`: creates a topic with the same name and produces the test
+    /// records to it.
     pub(super) async fn new(bootstrap: &str, name: &str) -> Self {
         println!("group {name}");
         let client = Client::builder(bootstrap).api_timeout(TIMEOUT).connect().await;
@@ -78,7 +80,8 @@ impl TestGroup {
         }
     }
 
-    /// Creates a subscribed consumer, which joins at its first poll.
+    /// Creates a consumer that subscribes to the test group's topic and joins the group at its
+    /// first poll. `with` adjusts the consumer's settings.
     pub(super) fn join(&self, with: impl FnOnce(ConsumerBuilder) -> ConsumerBuilder) -> Consumer {
         let builder = Consumer::builder(self.admin.client())
             .group_id(self.id.as_str())
@@ -112,7 +115,8 @@ impl TestGroup {
         described.expect("a response").remove(&self.id).expect("an entry").expect("a group")
     }
 
-    /// Removes a member without its knowledge, as an expired session does.
+    /// Removes `member` from the group at the coordinator without telling the member, as a session
+    /// timeout does.
     pub(super) async fn remove(&self, member: &GroupMetadata) {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: self.id.as_str().into(),

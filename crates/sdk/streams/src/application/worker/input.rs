@@ -21,12 +21,13 @@ pub(super) struct Input {
     /// The offset after the last processed record.
     next: Offset,
     committed: Offset,
-    /// Whether this application instance has yet to commit an offset for the partition since it
-    /// took over the stream task. Until it does, other instances cannot find its HTTP query
-    /// address, which is stored in the offset's metadata.
+    /// Whether this application instance has not committed an offset for the partition since it
+    /// took over the stream task. The instance publishes its HTTP query address in the committed
+    /// offset's metadata, so other instances cannot find it before that first commit.
     is_new: bool,
-    /// The input partition's end offset when the task started. The task waits for the records up to
-    /// this offset, so that a table is loaded before the stream that joins it.
+    /// The input partition's end offset when the stream task started. The task waits for the
+    /// records up to this offset, so that a table is loaded before the records of a stream that
+    /// joins it are processed.
     until: Offset,
     is_paused: bool,
 }
@@ -82,9 +83,9 @@ impl Inputs {
         self.all.iter().all(|input| input.queue.is_empty())
     }
 
-    /// Checks the consumer's `position` in each input partition against the end offset that the
-    /// partition had when the stream task started. The task no longer waits for a partition that
-    /// has reached that offset.
+    /// Ends the stream task's wait for each input partition that has caught up. A partition has
+    /// caught up once the consumer's `position` in it reaches the end offset that it had when the
+    /// task started.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
         for input in self.all.iter_mut().filter(|input| input.until > Offset::ZERO) {
             if position(&input.partition).is_some_and(|position| position >= input.until) {
@@ -160,7 +161,7 @@ impl Inputs {
         }
     }
 
-    /// The committed offset for `topic`.
+    /// Returns the stream task's committed offset in its partition of the input topic `topic`.
     pub(super) fn committed(&self, topic: &Topic) -> Option<Offset> {
         self.all.iter().find(|input| input.topic == *topic).map(|input| input.committed)
     }
@@ -176,7 +177,8 @@ impl Inputs {
         back.collect()
     }
 
-    /// The committed offsets of the repartition topics.
+    /// Returns the stream task's committed offsets in those of its input partitions that belong to
+    /// repartition topics.
     pub(super) fn committed_repartition_offsets(
         &self,
     ) -> impl Iterator<Item = (TopicPartition, Offset)> {

@@ -26,12 +26,13 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(super) enum Membership {
-    /// The classic group protocol, in which the worker's consumer is itself the group member.
+    /// The worker uses the classic group protocol, so its consumer is itself the group member and
+    /// no separate member is needed.
     Classic,
     Streams(StreamsMember),
 }
 
-/// Creates the worker's consumer and joins the group.
+/// Creates a worker thread's consumer and its membership in the application's group.
 pub(super) fn take(
     process: &Process,
     client: &Client,

@@ -95,7 +95,8 @@ impl<'t, K: Data, V: Data> GroupedSessions<'t, K, V> {
 /// connects the two sessions.
 type Merge<K, A> = dyn Fn(&K, &mut Option<A>, A) + Send + Sync;
 
-/// The store and output of a session aggregation, which several streams can feed.
+/// The state store and the downstream operators of a session window aggregation. In a cogroup,
+/// several streams share them.
 pub(in crate::dsl) struct SessionAggregation<K, A> {
     store: StoreId,
     out: Arc<Results<K, A>>,

@@ -15,15 +15,15 @@ use crate::window::Window;
 /// The value of a sliding window: the timestamp of its latest record, and its aggregate.
 type Sum<A> = (i64, A);
 
-/// The information that a sliding window aggregation needs to add a new record: the existing
-/// windows of the same key near the record's timestamp, and the time of the key's previous record.
+/// The key's stored sliding windows near a new record's timestamp, and the timestamp of the key's
+/// previous record. A sliding window aggregation needs both to add the record.
 struct Neighbours<A> {
     /// The start times of the key's existing sliding windows around the new record.
     starts: Vec<i64>,
     /// The timestamp of the record of the same key that precedes the new record in time.
     previous: Option<i64>,
-    /// The value of the last sliding window that ended before the new record. It is the initial
-    /// aggregate of the window that ends at the new record.
+    /// The aggregate of the last sliding window that ended before the new record. The new window
+    /// that ends at the record starts from this aggregate.
     left: Option<Sum<A>>,
     /// The value of the latest sliding window that contains the new record. It is the initial
     /// aggregate of the window that starts just after the new record.
@@ -34,7 +34,7 @@ struct Neighbours<A> {
 struct CurrentRecord<'r, K, V> {
     record: Record<'r, K, V>,
     key: &'r [u8],
-    /// Windows that end before this time are closed.
+    /// The sliding windows that end before this timestamp are closed and accept no more records.
     closed: i64,
 }
 
@@ -109,8 +109,9 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.begin_after(state, taken, near.right.filter(|_| !has_right))
     }
 
-    /// Handles a record whose window would start before the Unix epoch. All such records share the
-    /// window that starts at 0.
+    /// Adds a record whose timestamp is less than the window size to a sliding window aggregation.
+    /// The window that ends at such a record would start before the Unix epoch, so all these
+    /// records share the window that starts at 0.
     fn slide_early(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> OperatorResult {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };
@@ -142,7 +143,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.take_into(state, taken, 0, near.left)
     }
 
-    /// Adds the record to the window at `start`, unless that window has closed.
+    /// Adds the record `taken` to the sliding window that begins at `start`, whose aggregate so far
+    /// is `sum`. If that window has closed, the record counts as late instead.
     fn take_into(
         &self,
         state: &mut State,

@@ -1,4 +1,5 @@
-//! Derives from the Kafka listeners how callers of the HTTP endpoints may authenticate.
+//! Rules for authenticating callers of the HTTP endpoints. The rules follow from the security
+//! settings of the node's Kafka listeners.
 
 use super::{HttpConfig, NodeConfig};
 use crate::listener::Listener;
@@ -6,9 +7,11 @@ use crate::tls_sasl::{ClientAuth, SaslOptions};
 use keld_types::Principal;
 
 impl NodeConfig {
-    /// Whether an HTTP request without credentials may run as `User:ANONYMOUS`. It may if no
-    /// listener authenticates its clients. Otherwise a listener must admit anonymous clients, the
-    /// ACLs must restrict them, and the nodes must not be anonymous themselves.
+    /// Whether an HTTP request without credentials may run as `User:ANONYMOUS`.
+    ///
+    /// It may if no Kafka listener authenticates its clients. Otherwise three conditions must all
+    /// hold: some Kafka listener admits anonymous clients, ACLs apply to those clients, and the
+    /// inter-broker listener authenticates the nodes.
     pub fn allows_anonymous_http(&self) -> bool {
         let identifies = |listener: &Listener| match self.client_auth(listener) {
             _ if listener.protocol.has_login() => true,
@@ -32,8 +35,9 @@ impl NodeConfig {
         self.role_listeners().any(is_open) && nodes_authenticate && acls_apply
     }
 
-    /// The SASL options of the listeners whose users may authenticate over HTTP with one of
-    /// `mechanisms`. The inter-broker listener counts only if no client listener enables any.
+    /// Returns the SASL options against which HTTP credentials are checked: those of each Kafka
+    /// listener that enables one of `mechanisms`. The inter-broker listener is used only if no
+    /// client listener enables one.
     pub fn http_sasl_options(&self, mechanisms: &[&str]) -> Vec<&SaslOptions> {
         let of = |is_inter_broker: bool| -> Vec<&SaslOptions> {
             let listeners = self.role_listeners().filter(|listener| {
@@ -50,8 +54,8 @@ impl NodeConfig {
         if of_clients.is_empty() { of(true) } else { of_clients }
     }
 
-    /// Whether an endpoint with access control keeps out clients that have no credentials, or
-    /// restricts them by ACLs.
+    /// Whether HTTP clients without credentials are rejected or restricted by ACLs, on the
+    /// endpoints that have access control enabled.
     pub fn restricts_anonymous_http(&self) -> bool {
         let is_restricted = self.authorization.as_ref().is_some_and(|it| {
             !it.allow_everyone_if_no_acl_found && !it.super_users.contains(&Principal::anonymous())
@@ -59,7 +63,8 @@ impl NodeConfig {
         is_restricted || !self.allows_anonymous_http()
     }
 
-    /// Adds a warning for each HTTP listener that unauthenticated clients of other hosts can use.
+    /// Adds a configuration warning for each HTTP listener that clients on other hosts can use
+    /// without authenticating.
     pub(super) fn with_http_advice(mut self) -> Self {
         let endpoints: [(&HttpConfig, &str, bool); 3] = [
             (&self.connect, "keld.connect.listeners", self.http_access.connect),
@@ -73,7 +78,8 @@ impl NodeConfig {
         self
     }
 
-    /// The broker listeners, or the controller listeners of a node that is only a controller.
+    /// Returns the listeners that serve the broker role. On a node that is only a controller,
+    /// returns the controller listeners instead.
     fn role_listeners(&self) -> impl Iterator<Item = &Listener> {
         let is_own = |it: &&Listener| self.is_controller_listener(&it.name) != self.roles.broker;
         self.listeners.iter().filter(is_own)
@@ -93,7 +99,8 @@ mod tests {
     const AUTHORIZER: &str =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-    /// A node whose inter-broker listener `INNER` has the protocol `inner`.
+    /// Builds a node configuration with the security protocol `inner` on the inter-broker listener
+    /// and `clients` on the client listener. `more` holds extra lines of `server.properties`.
     fn config(inner: &str, clients: &str, more: &str) -> NodeConfig {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\n\
