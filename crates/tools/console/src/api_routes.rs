@@ -15,7 +15,7 @@ const API_PREFIX: &str = "/console/api/";
 /// The handler of a route.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Handler {
-    /// Runs without a session.
+    /// Handles a step of the login, which needs no session.
     Login(LoginStep),
     /// Ends the caller's session.
     Logout,
@@ -23,7 +23,7 @@ pub(crate) enum Handler {
     Call(CallHandler),
 }
 
-/// A request that a page sends before it has a session.
+/// A login request, which the web UI sends before it has a session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LoginStep {
     Describe,
@@ -60,8 +60,10 @@ const fn users(method: &'static str, path: &'static str, what: UserOperation) ->
     call(method, path, Rule::Forwarded, CallHandler::Users(what))
 }
 
-/// The routes that are not in `endpoints`, with paths below `api/`. The rebalance is state of the
-/// console, which no broker guards, so its routes require what Kafka requires for reassignments.
+/// The routes below `api/` that are not listed in `endpoints`.
+///
+/// The console itself holds the state of a running rebalance, so no broker authorizes access to it.
+/// The rebalance routes therefore require the same ACLs that Kafka requires for reassignments.
 const OWN_ROUTES: &[Route<Handler>] = &[
     login("GET", "session", LoginStep::Describe),
     login("POST", "login", LoginStep::Password),

@@ -62,8 +62,8 @@ impl BrokerConnector {
 }
 
 impl BrokerAccess {
-    /// Selects the listeners, or explains why no caller could be served. `bound` has each
-    /// listener's address.
+    /// Selects the Kafka listeners through which the console connects to the brokers on behalf of
+    /// its callers, or explains why none is suitable. `bound` has each listener's address.
     pub(crate) fn find(
         config: &NodeConfig,
         bound: &[(String, SocketAddr)],

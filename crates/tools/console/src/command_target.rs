@@ -1,9 +1,10 @@
-//! The options with which a displayed command selects its cluster.
+//! The console shows the equivalent `keld` command for each action. This module builds the option
+//! with which that command selects the cluster.
 
 use keld_ops::arguments::DEFAULT_BOOTSTRAP;
 use keld_ops::text::shell_quote;
 
-/// The cluster that displayed commands connect to.
+/// The cluster that the `keld` commands shown in the console connect to.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandTarget {
     /// The bootstrap addresses. `None` stands for the commands' default.
@@ -13,12 +14,14 @@ pub(crate) struct CommandTarget {
 }
 
 impl CommandTarget {
-    /// The option for a `keld` command, unless the default selects the cluster.
+    /// Returns the `-P` or `-b` option with which a `keld` command selects this cluster. `None` if
+    /// the command's default already selects it.
     pub(crate) fn option(&self) -> Option<String> {
         (self.profile.is_some() || self.bootstrap.is_some()).then(|| self.explicit_option())
     }
 
-    /// The option for a `keld` command, even if it is the default.
+    /// Returns the `-P` or `-b` option with which a `keld` command selects this cluster, even if
+    /// the default would select it too.
     pub(crate) fn explicit_option(&self) -> String {
         match &self.profile {
             Some(profile) => format!("-P {}", shell_quote(profile)),
@@ -26,7 +29,8 @@ impl CommandTarget {
         }
     }
 
-    /// The options for one of Kafka's scripts, which read a profile as a properties file.
+    /// Returns the options with which Kafka's scripts, such as `kafka-configs`, connect to this
+    /// cluster. A connection profile is passed as a `--command-config` file.
     pub(crate) fn script_options(&self) -> String {
         let file = self.profile.as_deref().map(|profile| {
             format!(" --command-config ~/.config/keld/profiles/{}.properties", shell_quote(profile))

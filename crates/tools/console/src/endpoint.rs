@@ -69,7 +69,8 @@ pub(crate) struct Endpoint {
     pub(crate) path: &'static str,
     /// Whether the endpoint changes state and therefore requires POST.
     pub(crate) is_change: bool,
-    /// The access rule. It is `Forwarded` by default, because a handler has only the caller's client.
+    /// The endpoint's access rule. The default, `Forwarded`, leaves authorization to the brokers.
+    /// That is safe because a handler can reach them only with the caller's own Kafka client.
     pub(crate) rule: Rule,
     /// The `keld` subcommand that does the same as this endpoint, with its constant options.
     command: &'static str,

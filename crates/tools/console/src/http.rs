@@ -49,8 +49,9 @@ pub struct Console {
 }
 
 impl Console {
-    /// Creates the console. `bound` has the name and bound address of each listener.
-    /// `incarnation_id` is the node's, with which it acts for users at the brokers.
+    /// Creates the console. `bound` has the name and bound address of each Kafka listener.
+    /// `incarnation_id` is this node's incarnation ID, which the console presents to the brokers
+    /// when it impersonates a user.
     pub fn new(
         config: &NodeConfig,
         bound: &[(String, SocketAddr)],

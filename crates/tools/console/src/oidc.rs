@@ -36,7 +36,8 @@ pub(crate) struct OidcClient {
 pub(crate) struct AuthorizationRequest {
     /// The provider's page to which the browser goes.
     pub(crate) url: String,
-    /// The value that the browser must keep in a cookie until it returns.
+    /// The value that the browser must keep in a cookie until it returns from the identity
+    /// provider.
     pub(crate) cookie: String,
 }
 

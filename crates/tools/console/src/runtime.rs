@@ -36,8 +36,8 @@ pub(crate) struct ConsoleRuntime {
     pub(crate) anonymous_token: String,
     /// The sessions of users who have logged in, by cookie.
     pub(crate) sessions: Sessions,
-    /// The sessions of callers who send credentials with every request, by those credentials. They
-    /// only save the work of connecting, and authenticate no request.
+    /// The sessions of callers who send credentials with every request, keyed by those credentials.
+    /// They only let broker connections be reused: every request is still authenticated.
     pub(crate) cached_sessions: Sessions,
     /// The client of the identity provider, if single sign-on is configured.
     pub(crate) oidc: Option<Result<Arc<OidcClient>, OidcError>>,

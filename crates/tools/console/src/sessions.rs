@@ -36,7 +36,8 @@ pub(crate) struct Session {
     pub(crate) brokers: BrokerConnector,
     /// The CSRF token that pages send with each request. It also identifies the session.
     pub(crate) token: String,
-    /// Present after single sign-on, where it renews `identity` and `brokers`.
+    /// The single sign-on state, which renews `identity` and `brokers` when the tokens are
+    /// refreshed. `None` for other kinds of login.
     pub(crate) sso: Option<SsoSession>,
 }
 

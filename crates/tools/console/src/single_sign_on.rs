@@ -37,7 +37,7 @@ struct State {
     tokens: Tokens,
     identity: Identity,
     brokers: BrokerConnector,
-    /// The error of the latest refresh, and its time.
+    /// The error and the time of the latest token refresh, if it failed.
     failure: Option<(OidcError, Monotonic)>,
 }
 

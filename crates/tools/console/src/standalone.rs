@@ -42,7 +42,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// The settings of `keld console`.
 #[derive(Debug)]
 pub struct StandaloneConfig {
-    /// The clusters, in the order of the switcher.
+    /// The clusters to serve, in the order in which the web UI's cluster menu lists them.
     pub clusters: Vec<ClusterDefinition>,
     /// The users who may log in. If there are none, every caller is admitted.
     pub users: ConsoleUsers,

@@ -70,7 +70,8 @@ fn file_entry(
     })
 }
 
-/// A Kerberos entry with librdkafka's defaults. Without a keytab it uses the default ticket cache.
+/// Builds a Kerberos JAAS entry from the librdkafka properties in `given`, with librdkafka's
+/// defaults. Without a keytab, the entry uses the default ticket cache.
 fn librdkafka_entry(given: &Properties) -> String {
     let principal = value(given, PRINCIPAL).map(str::to_owned);
     let source = match value(given, KEYTAB) {

@@ -1,4 +1,4 @@
-//! Reports that several operations share.
+//! Report types that several operations return.
 
 use serde::Serialize;
 

@@ -1,8 +1,7 @@
-//! Diagnoses what a topic, group or client is waiting for, since when, and how to fix
-//! it.
+//! Diagnoses what a topic, group or client is waiting for, since when, and how to fix it.
 //!
-//! `samples` collects live samples from the nodes, `diagnose` draws conclusions without any I/O, and
-//! `history` provides the 24-hour history. Groups are diagnosed by `keld group explain`.
+//! `samples` collects live samples from the nodes, `diagnose` draws conclusions without any I/O,
+//! and `metric_history` provides the 24-hour history. Groups are diagnosed by `keld group explain`.
 
 mod cause;
 mod diagnose;

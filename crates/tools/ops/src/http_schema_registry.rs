@@ -38,7 +38,7 @@ const LIMITS: RequestLimits =
 /// wait for a timeout once per record.
 const OUTAGE_BACKOFF: Duration = Duration::from_secs(3);
 
-/// All characters except the unreserved ones of RFC 3986.
+/// The characters to percent-encode: all except the unreserved ones of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Whether `name` is a property of the registry's client.

@@ -2,11 +2,11 @@
 
 mod config_store;
 mod connector_forms;
-mod draft;
 mod sample_test;
 mod status;
 pub mod tables;
 mod transform_preview;
+mod validation;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use serde::Serialize;
 
 pub use self::config_store::{PipeRefusal, Pipes};
 pub use self::connector_forms::{ConnectorForm, connector_forms};
-pub use self::draft::{FieldError, NewPipe, keep_secrets, redact_pair, validate};
 pub use self::sample_test::{SampleTest, test_sample};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,
 };
 pub use self::transform_preview::{Trace, TraceOutcome, TraceStep, trace};
+pub use self::validation::{FieldError, NewPipe, keep_secrets, redact_pair, validate};
 use crate::command_error::Failure;
 use crate::common_reports::Done;
 use crate::text::shell_quote;

@@ -33,7 +33,7 @@ pub struct UserReport {
     pub user: String,
     /// The mechanisms for which the user has a password.
     pub mechanisms: Vec<&'static str>,
-    /// The iteration count of each mechanism, in the same order.
+    /// The SCRAM iteration count of each entry of `mechanisms`, in the same order.
     pub iterations: Vec<u32>,
 }
 

@@ -1,4 +1,5 @@
-//! The end of a caller's access to state that outlives a request.
+//! Detects that a caller's password was changed or deleted, which ends the caller's access to state
+//! that outlives a request, such as a consumer instance.
 
 use axum::http::StatusCode;
 use keld_http::access::{Credentials, Identity};

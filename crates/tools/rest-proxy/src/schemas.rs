@@ -35,8 +35,9 @@ const HEADER_BYTES: usize = 5;
 #[derive(Debug, Default)]
 pub(crate) struct SchemaCaches(Mutex<BTreeMap<CacheKey, Arc<SchemaCache>>>);
 
-/// A session, and whether its user may read and write `_schemas`. A user who loses a permission
-/// gets an empty cache, which asks the brokers again.
+/// The key of a schema cache: the session's identifier, and whether its user may read and write
+/// `_schemas`. A user who loses a permission gets a new key and so an empty cache, which makes the
+/// brokers authorize the user again.
 type CacheKey = (String, [bool; 2]);
 
 /// The schemas from the `_schemas` topic, cached for the REST requests that use one set of

@@ -127,7 +127,8 @@ pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
     format!("{first} {}", lines.join(&format!("\n{}", " ".repeat(indent))))
 }
 
-/// The table header of a column. JSON field names are stable, so unclear ones are replaced here.
+/// Returns the table header for the JSON field `column`. JSON field names must not change, so the
+/// unclear ones get a better name here, for tables only.
 fn header(column: &str) -> String {
     let name = match column {
         "what" | "what_is_wrong" => "problem",

@@ -274,7 +274,8 @@ impl Terminal {
         self.out.lock().unwrap_or_else(PoisonError::into_inner).failure.take()
     }
 
-    /// Writes a line to standard error, after what was written to standard output.
+    /// Writes a line to standard error. Flushes standard output first, so that the two appear in
+    /// order.
     pub fn error(&mut self, text: impl AsRef<str>) {
         self.flush();
         self.clear_status();

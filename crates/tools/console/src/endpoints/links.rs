@@ -38,7 +38,8 @@ const CREATE: &[Param] = &[
     DRY_RUN,
 ];
 
-/// A TLS or SASL setting for the source, which the command reads from a file.
+/// Declares a secret TLS or SASL parameter for connecting to a link's source cluster. The
+/// equivalent CLI command shows `--from-config=source.properties` in place of its value.
 const fn security(name: &'static str) -> Param {
     redacted(name, |_| "--from-config=source.properties".to_owned())
 }

@@ -119,8 +119,10 @@ impl Console {
         renewed
     }
 
-    /// After a failed request, ends the session if the brokers reject its password. That happens
-    /// when only the credential of the mechanism in use has been changed.
+    /// Checks, after a failed request, whether the brokers still accept the session's password, and
+    /// ends the session if they do not.
+    ///
+    /// This catches a password that was changed only for the SASL mechanism that the session uses.
     pub(super) async fn end_if_brokers_reject(&self, session: &Session) -> Result<(), HttpError> {
         if !matches!(session.identity.credentials(), Some(Credentials::Password { .. })) {
             return Ok(());
@@ -185,7 +187,8 @@ impl Console {
     }
 }
 
-/// The session with its current tokens, unless its credentials are no longer valid.
+/// Returns `session`, after refreshing its single sign-on tokens if that is due. Fails if its
+/// credentials are no longer valid.
 async fn renewed(mut session: Session) -> Result<Session, HttpError> {
     if let Some(sso) = &session.sso {
         (session.identity, session.brokers) = sso.current().await?;

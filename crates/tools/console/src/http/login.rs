@@ -32,7 +32,8 @@ struct SessionInfo<'a> {
     /// Whether callers must authenticate.
     has_login: bool,
     has_password_login: bool,
-    /// The address at which single sign-on works, if it is configured.
+    /// The redirect URI of single sign-on, if that is configured. Single sign-on works only for a
+    /// console opened at this address.
     sso_redirect_uri: Option<&'a str>,
     user: Option<&'a str>,
     authenticated_by: Option<Authenticator>,
@@ -40,7 +41,8 @@ struct SessionInfo<'a> {
     token: Option<&'a str>,
     is_keld: bool,
     is_read_only: bool,
-    /// The cluster's name, which only `keld console` has.
+    /// The cluster's name. It is set only in the standalone console (`keld console`), not in a
+    /// node's built-in console.
     cluster: Option<&'a str>,
 }
 
@@ -53,7 +55,8 @@ enum Authenticator {
     Certificate,
 }
 
-/// The provider's page that the browser opens next, or the reason why there is none.
+/// The URL of the identity provider's page that the browser should open next, or a warning that
+/// says why there is none.
 #[derive(Serialize)]
 struct ProviderPage {
     url: Option<String>,

@@ -2,7 +2,8 @@
 
 use axum::http::StatusCode;
 
-/// The maximum length in characters of text from the provider that a message repeats.
+/// The maximum number of characters of the identity provider's response that an error message
+/// quotes.
 const QUOTE_CHARS_MAX: usize = 300;
 
 /// A login or a token refresh failed.
@@ -35,7 +36,8 @@ impl OidcError {
         Self::Denied { code: quote(code), description: description.map(quote) }
     }
 
-    /// Whether the provider has not judged the user, so that a later attempt can succeed.
+    /// Whether a later attempt can succeed, because the identity provider was unavailable or sent
+    /// an invalid response, and did not reject the user.
     pub(crate) fn is_retriable(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::InvalidResponse { .. })
     }

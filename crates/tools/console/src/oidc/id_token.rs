@@ -15,7 +15,7 @@ pub(super) struct IdToken {
     pub(super) subject: String,
 }
 
-/// The exchange that an ID token must belong to.
+/// The login or token refresh for which an ID token must have been issued.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Exchange<'a> {
     Login { nonce: &'a str },
@@ -30,8 +30,8 @@ struct Claims {
     azp: Option<String>,
 }
 
-/// Checks the signature, issuer, audience and validity period, and that the token belongs to
-/// `exchange`.
+/// Validates an OpenID Connect ID token: its signature, issuer, audience and validity period. Also
+/// checks that it was issued for the login or token refresh that `exchange` describes.
 pub(super) fn validate(
     token: &str,
     keys: &JsonWebKeySet,
@@ -84,7 +84,8 @@ mod tests {
         Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).expect("a key")
     }
 
-    /// Validates a token that `key(signer)` signed, in which `changes` replace valid claims.
+    /// Builds and validates an ID token. It is signed with `key(signer)`, and has valid claims
+    /// except for those that `changes` overrides.
     fn check(signer: u8, changes: &Value, exchange: Exchange<'_>) -> Result<IdToken, String> {
         let mut claims = json!({ "iss": "https://id.example", "aud": "keld", "sub": "17",
             "email": "anna@example", "groups": ["staff"], "nonce": "n", "iat": 90, "exp": 200 });

@@ -14,7 +14,7 @@ use ring::hmac;
 /// The time that a user has to authenticate at the identity provider.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The values of one login.
+/// The cookie, `state`, `nonce` and PKCE verifier of an OpenID Connect login that is in progress.
 pub(super) struct PendingLogin {
     pub(super) cookie: String,
     pub(super) state: String,

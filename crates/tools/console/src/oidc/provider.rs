@@ -30,7 +30,7 @@ const DISCOVERY: &str = "discovery document";
 const KEYS: &str = "key set (JWKS)";
 const TOKEN: &str = "token endpoint";
 
-/// All characters except the unreserved ones of RFC 3986.
+/// The characters to percent-encode: all except the unreserved ones of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 type Discovered = Result<Arc<ProviderMetadata>, OidcError>;
@@ -61,7 +61,8 @@ pub(super) struct ProviderMetadata {
 pub(super) struct TokenResponse {
     pub(super) id_token: Option<String>,
     pub(super) refresh_token: Option<String>,
-    /// Seconds, as a number or, from some providers, as a string.
+    /// The lifetime of the access token in seconds. It is a number, but some providers send a
+    /// string.
     expires_in: Option<serde_json::Value>,
 }
 

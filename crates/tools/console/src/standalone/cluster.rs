@@ -25,7 +25,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default timeout for connecting to one broker. It leaves a request time to try another.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The age at which a cluster's state no longer counts as current.
+/// The age after which the result of a cluster's last connection probe is stale, and the cluster is
+/// probed again.
 const STATE_AGE_MAX: Duration = Duration::from_secs(4);
 
 /// The duration after which a request checks whether the cluster is still reachable.
@@ -66,11 +67,12 @@ impl ClusterConnection {
 /// A cluster for the console to serve.
 #[derive(Debug)]
 pub struct ClusterDefinition {
-    /// The name in URLs, in the switcher and in dialogs.
+    /// The cluster's name in URLs, in the web UI's cluster menu and in dialogs.
     pub name: String,
-    /// Whether `name` is a connection profile.
+    /// Whether `name` is the name of a connection profile, a saved set of client settings.
     pub is_profile: bool,
-    /// Whether destructive actions need the name typed.
+    /// Whether this is a production cluster, on which the user must confirm a destructive action by
+    /// typing a name.
     pub is_production: bool,
     /// `None` if the profile is invalid. The cause may quote the profile, so no page shows it.
     pub connection: Option<ClusterConnection>,
@@ -159,7 +161,8 @@ impl Cluster {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The last known state, without waiting. An old one is renewed in the background.
+    /// Returns the cluster's last known state without waiting. If that state is stale, also starts
+    /// a new probe in the background.
     pub(super) fn summary(self: &Arc<Self>) -> ClusterSummary<'_> {
         let (env, latest) = (&self.runtime.env, self.latest().clone());
         let now = env.clock.monotonic();
@@ -180,7 +183,8 @@ impl Cluster {
         }
     }
 
-    /// The facts from the latest probe, or from a new one if that failed.
+    /// Returns the cluster information from the latest connection probe. Probes again if there is
+    /// none, or if it failed.
     pub(super) async fn facts(&self) -> ProbeResult {
         let known = self.latest().as_ref().and_then(|(_, result)| result.clone().ok());
         match known {

@@ -58,7 +58,8 @@ impl SecurityBackend for ConsoleUsers {
         Err(AuthenticationError("the console accepts no client certificates".to_owned()))
     }
 
-    /// The brokers apply the ACLs of the profile's user.
+    /// Allows every action. Authorization is left to the brokers, which apply the ACLs of the user
+    /// in the cluster's connection profile.
     fn authorize(&self, _caller: Caller<'_>, _action: Action<'_>) -> Decision {
         Decision::Allowed
     }

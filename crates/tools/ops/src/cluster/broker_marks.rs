@@ -10,7 +10,8 @@ use keld_types::BrokerId;
 use crate::command_error::Failure;
 use crate::common_reports::Done;
 
-/// The marked brokers of a cluster.
+/// The brokers that are marked as drained or demoted in the cluster's configuration, so that
+/// self-balancing does not move load back to them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BrokerMarks {
     /// Brokers that should hold no replicas.
@@ -20,7 +21,8 @@ pub struct BrokerMarks {
 }
 
 impl BrokerMarks {
-    /// Reads the marks from options. `value` returns the value of the option with a name.
+    /// Parses the lists of drained and demoted brokers from broker configs. `value` looks up a
+    /// config by name.
     pub fn parse<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Self {
         let ids = |name: &str| {
             let items = value(name).into_iter().flat_map(|list| list.split(','));
@@ -29,19 +31,20 @@ impl BrokerMarks {
         Self { drained: ids(BalancerConfig::DRAINED), demoted: ids(BalancerConfig::DEMOTED) }
     }
 
-    /// Reads the cluster's marks.
+    /// Reads which brokers the cluster has marked as drained or demoted.
     pub(super) async fn read(admin: &Admin) -> Result<Self, Failure> {
         let entries = describe(admin, defaults()).await?;
         let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
         Ok(Self::parse(value))
     }
 
-    /// All marked brokers.
+    /// Iterates over all brokers that are marked as drained or demoted.
     pub fn brokers(&self) -> impl Iterator<Item = BrokerId> {
         self.drained.union(&self.demoted).copied()
     }
 
-    /// Removes the cluster's marks of `brokers`. An option that becomes empty is deleted.
+    /// Removes `brokers` from the cluster-wide lists of drained and demoted brokers. A list that
+    /// becomes empty is deleted.
     pub async fn remove(&self, admin: &Admin, brokers: &BTreeSet<BrokerId>) -> Result<(), Failure> {
         let lists =
             [(BalancerConfig::DRAINED, &self.drained), (BalancerConfig::DEMOTED, &self.demoted)];

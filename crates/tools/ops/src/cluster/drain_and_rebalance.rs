@@ -37,15 +37,17 @@ pub struct DrainRequest {
 }
 
 impl DrainRequest {
-    /// Marks the brokers, so that self-balancing does not undo the drain.
+    /// Marks the brokers as drained or demoted in the cluster's configuration, so that
+    /// self-balancing does not undo the drain.
     pub async fn mark(&self, admin: &Admin) -> Result<(), Failure> {
         let option =
             if self.leaders_only { BalancerConfig::DEMOTED } else { BalancerConfig::DRAINED };
         broker_marks::mark(admin, option, &self.brokers).await
     }
 
-    /// Cancels the reassignments that add a replica to one of the brokers. The controller would
-    /// never complete a reassignment that both adds and removes it.
+    /// Cancels the ongoing reassignments that add a replica to a broker that is to be drained.
+    /// Otherwise the drain would remove a replica that is still being added, and the controller
+    /// would never complete that reassignment.
     pub async fn cancel_incoming(&self, admin: &Admin) -> Result<(), Failure> {
         let ongoing = admin.list_reassignments(None).await?.into_iter();
         let incoming =
@@ -71,7 +73,8 @@ pub struct ReassignmentPlan {
     pub(super) moves: Vec<Move>,
     throttle: Option<u64>,
     pub(super) notes: Vec<String>,
-    /// The drained brokers that the plan uses. Executing it removes their marks.
+    /// The drained brokers that the plan puts back to use. Executing it removes them from the
+    /// cluster's lists of drained and demoted brokers.
     refilled: BTreeSet<BrokerId>,
     /// The explanations of the moves that self-balancing planned.
     advice: BTreeMap<TopicPartition, PlannedChange>,
@@ -186,7 +189,8 @@ impl ReassignmentPlan {
         Ok(plan)
     }
 
-    /// Finds the marked brokers that the plan gives replicas or leadership.
+    /// Records the drained or demoted brokers that this plan puts back to use by giving them
+    /// replicas or leadership, and adds a note about each.
     fn note_refilled(&mut self, marks: BrokerMarks) {
         let gains = |id: &BrokerId| {
             self.moves.iter().any(|change| {
@@ -280,8 +284,8 @@ impl ReassignmentPlan {
     }
 }
 
-/// Plans for one broker after another, and merges the moves of each partition into one, so that no
-/// replica is copied twice.
+/// Calls `plan` for each of `brokers` in turn, on the layout that the earlier moves produce. Merges
+/// the moves of each partition into one, so that no replica is copied twice.
 fn for_each_broker(
     layout: &Layout,
     brokers: &BTreeSet<BrokerId>,

@@ -2,9 +2,9 @@
 //!
 //! `gather` queries the cluster and `diagnose` evaluates the result without any I/O.
 
+mod active_checks;
 mod balance;
 mod certificates;
-mod checks;
 mod dead_letters;
 mod deadline;
 mod disks;
@@ -14,7 +14,7 @@ mod links;
 mod pipes;
 mod quorum;
 mod registry;
-mod sources;
+mod snapshot_checks;
 mod tiering;
 mod workloads;
 
@@ -95,7 +95,8 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     let mut report = report(&symptoms);
     let snapshot = &symptoms.snapshot;
     let (findings, (of_workloads, lag)) =
-        join(sources::check(admin, snapshot), workloads::check(admin, snapshot).boxed()).await;
+        join(active_checks::check(admin, snapshot), workloads::check(admin, snapshot).boxed())
+            .await;
     report.add(findings);
     report.add(of_workloads);
     report.lag = lag;
@@ -131,16 +132,16 @@ async fn gather(admin: &Admin, free_min: u8) -> Result<Symptoms, Failure> {
 
 /// Evaluates the cluster's state, and returns all health problems and notes, most severe first.
 fn diagnose(Symptoms { snapshot, min_isr, quorum, free_min }: &Symptoms) -> Vec<Finding> {
-    let mut findings = checks::damaged(snapshot);
+    let mut findings = snapshot_checks::damaged(snapshot);
     findings.extend(quorum::check(quorum, snapshot));
-    findings.extend(checks::without_leader(snapshot));
-    findings.extend(checks::below_min_isr(snapshot, min_isr));
-    findings.extend(checks::missing_brokers(snapshot));
-    findings.extend(checks::out_of_sync(snapshot));
-    findings.extend(checks::unresponsive(snapshot));
-    let directories = checks::directories(snapshot, *free_min);
+    findings.extend(snapshot_checks::without_leader(snapshot));
+    findings.extend(snapshot_checks::below_min_isr(snapshot, min_isr));
+    findings.extend(snapshot_checks::missing_brokers(snapshot));
+    findings.extend(snapshot_checks::out_of_sync(snapshot));
+    findings.extend(snapshot_checks::unresponsive(snapshot));
+    let directories = snapshot_checks::directories(snapshot, *free_min);
     findings.extend(directories.into_iter().map(|finding| finding.in_area(Area::Disks)));
-    findings.extend(checks::moving(snapshot));
+    findings.extend(snapshot_checks::moving(snapshot));
     findings.sort_by_key(|finding| finding.level);
     findings
 }
@@ -154,7 +155,7 @@ fn report(symptoms: &Symptoms) -> HealthReport {
         brokers: snapshot.brokers.len(),
         fenced: snapshot.brokers.values().filter(|broker| broker.is_fenced).count(),
         topics: snapshot.topics.len(),
-        partitions: checks::partitions(snapshot).count(),
+        partitions: snapshot_checks::partitions(snapshot).count(),
         quorum: quorum::status(&symptoms.quorum),
         disks: disks::usage(snapshot),
         lag: None,

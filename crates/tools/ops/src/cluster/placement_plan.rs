@@ -5,7 +5,7 @@
 
 mod balance;
 mod draft;
-mod gauge;
+mod load_gauge;
 mod reason;
 mod repair;
 mod resize;
@@ -29,7 +29,8 @@ pub use self::reason::{Goal, HotPartition, Obstacle};
 pub(super) use self::resize::{ResizeError, resize};
 use super::snapshot::{self, ClusterSnapshot};
 
-/// A plan leaves a tenth of a broker's volumes free, but no more than this many bytes.
+/// The upper limit, in bytes, of the disk space that a rebalance plan keeps free on a broker. Below
+/// this limit, the plan keeps a tenth of the broker's capacity free.
 const RESERVE_MAX: u64 = 1 << 30;
 
 /// A partition's replica assignment. For a partition that is being reassigned, it is the target
@@ -72,15 +73,19 @@ impl Space {
 /// The thresholds of a rebalance, and the brokers and partitions that it treats specially.
 #[derive(Clone, Debug)]
 pub(super) struct Policy {
-    /// The deviation from an even share at which a goal becomes active.
+    /// How far a broker's load may deviate from an even share, in percent, before the planner
+    /// starts to even it out.
     pub(super) tolerance_percent: u8,
-    /// The difference in disk use that is never worth a move, in bytes.
+    /// A difference in disk use between brokers below this many bytes is never worth a partition
+    /// move.
     pub(super) bytes_min: u64,
-    /// The difference in traffic that is never worth a move, in bytes per second.
+    /// A traffic difference between brokers below this many bytes per second is never worth a
+    /// partition move.
     pub(super) traffic_min: u64,
     pub(super) dead: BTreeSet<BrokerId>,
     pub(super) drained: BTreeSet<BrokerId>,
-    /// Partitions that only a repair may move.
+    /// Partitions that must not be moved merely to even out load. They may still move to leave a
+    /// dead or drained broker, or to restore rack diversity.
     pub(super) resting: BTreeSet<TopicPartition>,
 }
 
@@ -99,7 +104,8 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Why `broker` must lose its replicas, if it must.
+    /// Returns why all replicas must be moved off `broker` (it is dead or drained), or `None` if
+    /// they may stay.
     fn leaving(&self, broker: BrokerId) -> Option<Reason> {
         match self.dead.contains(&broker) {
             true => Some(Reason::Dead(broker)),

@@ -70,7 +70,8 @@ pub async fn plan(
     Ok(plan)
 }
 
-/// A broker that cannot hold its new replicas, and their size.
+/// Finds a broker that lacks the disk space for the replicas that `moves` add to it. Returns it
+/// with the total size of those replicas in bytes.
 fn lacking_space(layout: &Layout, moves: &[Move]) -> Option<(BrokerId, u64)> {
     let mut incoming: BTreeMap<BrokerId, u64> = BTreeMap::new();
     for change in moves {

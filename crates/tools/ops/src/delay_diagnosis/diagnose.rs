@@ -17,9 +17,11 @@ use crate::text::{plural, shell_arguments};
 /// samples show a producer waiting for its records to be committed.
 const AWAITED_PERCENT_MIN: i64 = 5;
 
-/// Without a dominant key, a partition is hot only if it has also received this many times the mean
-/// of the others since it was created. Producers send records without a key to one partition at a
-/// time, which looks the same in a short sample.
+/// If no single key dominates a partition, it counts as hot only if its lifetime record count is
+/// also this many times the mean of the other partitions.
+///
+/// Producers send keyless records to one partition at a time, so a short sample alone would make
+/// that partition look hot.
 const HOT_LIFETIME_TIMES: i64 = 2;
 
 /// The threshold for blaming a disk or a follower for producer delay. It must have been behind in

@@ -18,7 +18,8 @@ use crate::command_error::Failure;
 /// The maximum number of groups that are measured through the Kafka protocol.
 const SAMPLED_GROUPS_MAX: usize = 100;
 
-/// The time after which the groups that have not been measured that way count as unknown.
+/// The time limit for measuring groups one by one through the Kafka protocol. The lag of groups not
+/// measured by then is unknown.
 const SAMPLING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the groups with unread records, oldest record first. `brokers` are those that respond.
@@ -31,7 +32,8 @@ pub(crate) async fn backlogs(admin: &Admin, brokers: &[BrokerId]) -> Result<LagR
     Ok(report)
 }
 
-/// Returns `None` if a broker does not know the query, or the user may not send it.
+/// Asks the group coordinators on `brokers` for their groups' lag, and merges the reports. Returns
+/// `None` if a broker does not support this Keld query, or the user may not send it.
 async fn ask_coordinators(admin: &Admin, brokers: &[BrokerId]) -> Option<LagReport> {
     let (query, name) = (DiagnosticsQuery::Lag, DiagnosticsQuery::Lag.to_string());
     let mut requests = Vec::new();

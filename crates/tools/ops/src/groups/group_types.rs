@@ -87,8 +87,8 @@ pub(super) async fn committed(
     Ok(committed.collect())
 }
 
-/// A share group's lag by partition, which leaves out the records after the start offset whose
-/// delivery is complete. Empty for other groups.
+/// Returns a share group's lag by partition. Records past the start offset that have already been
+/// delivered and settled do not count as lag. Empty for other group types.
 pub(super) async fn share_lags(
     admin: &Admin,
     group: &GroupId,

@@ -83,7 +83,8 @@ impl Measurement {
         measurements
     }
 
-    /// Whether the only lag is of transaction markers and aborted records, which has no trend.
+    /// Whether the group has read every visible record of `partition`. Any remaining lag consists
+    /// of transaction markers and aborted records, so no trend is reported for it.
     fn has_read(&self, partition: &TopicPartition) -> bool {
         self.unread.get(partition) == Some(&Unread::Nothing)
     }

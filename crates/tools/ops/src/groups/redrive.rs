@@ -1,9 +1,9 @@
 //! Republishes a share group's dead-letter records to their source partitions.
 //!
-//! The consumer group `GROUP.redrive` stores the progress, so a second run continues where the first
-//! one ended. Concurrent runs are members of that group and work on different partitions. Each batch
-//! is announced in the committed offset before it is produced, so an interrupted batch is completed
-//! without duplicates (`intent`).
+//! The consumer group `GROUP.redrive` stores the progress, so a second run continues where the
+//! first one ended. Concurrent runs are members of that group and work on different partitions.
+//! Each batch is described in the committed offset's metadata before it is produced, so an
+//! interrupted batch is completed without duplicates (see `pending_batch`).
 
 mod pending_batch;
 

@@ -16,7 +16,8 @@ pub struct ConnectorForm {
 
 #[derive(Clone, Debug, Serialize)]
 struct FormField {
-    /// The full name. If it ends in `.`, the field stands for all settings that start with it.
+    /// The full name of the pipe setting. If it ends in `.`, this form field stands for all
+    /// settings with that prefix.
     setting: String,
     section: Section,
     required: bool,

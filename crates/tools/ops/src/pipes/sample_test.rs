@@ -17,23 +17,26 @@ use crate::records::{RecordQuery, Records};
 const SAMPLE_BYTES_MAX: usize = 256 * 1024;
 const RECORDS_MAX: usize = 20;
 
-/// The number of a topic's newest records that stand in for an empty sample.
+/// How many of a topic's newest records a pipe is tested on if the user gives no sample.
 const NEWEST_RECORDS: usize = 5;
 
-/// The size in bytes at which a record's test stops, because each transform can enlarge it.
+/// The test of a record stops once the record exceeds this many bytes. The limit is needed because
+/// each transform can enlarge the record.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// The memory in bytes for lookup tables, however high the pipe's `enrich.bytes.max` is.
+/// The maximum memory in bytes for lookup tables when a pipe is tested, even if its
+/// `enrich.bytes.max` is higher.
 const LOOKUP_BYTES_MAX: u64 = 64 << 20;
 const LOOKUP_SETTING: &str = "enrich.bytes.max";
 
-/// The number of characters of a value that the report has.
+/// The maximum number of characters of a record value that a pipe's test report shows.
 const SHOWN_CHARS_MAX: usize = 4096;
 
-/// The result of a test.
+/// The result of testing a pipe on sample records.
 #[derive(Clone, Debug, Serialize)]
 pub struct SampleTest {
-    /// The number of records in the sample, of which only the first are tested.
+    /// The number of records in the sample. It can exceed the number tested, because only the
+    /// leading records are tested.
     sampled: usize,
     records: Vec<TestedRecord>,
 }

@@ -16,7 +16,7 @@ pub struct Trace {
     /// with its `key`. Empty if a transform dropped the record.
     #[serde(flatten)]
     pub destination: BTreeMap<&'static str, String>,
-    /// How the record's way through the transforms ended.
+    /// The outcome of passing the record through the pipe's transforms.
     #[serde(skip)]
     pub outcome: TraceOutcome,
 }

@@ -75,7 +75,7 @@ pub(super) enum Cell<'a> {
     Missing,
     /// A JSON field. Its numbers have all their digits.
     Json(&'a Value),
-    /// The whole value or a header's value. `None` is null.
+    /// The raw bytes of the record's whole value or of a header. `None` if it is null.
     Bytes(Option<&'a Bytes>),
 }
 

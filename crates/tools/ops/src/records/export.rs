@@ -201,7 +201,8 @@ fn length(range: &Range<i64>) -> u64 {
     u64::try_from(range.end - range.start).unwrap_or(0)
 }
 
-/// The offsets of `span`. Fails unless all of them are in `available`.
+/// Returns the partition and offset range that `span` selects. Fails unless the whole range is
+/// within that partition's `available` offsets.
 fn select(
     topic: &str,
     available: &[(TopicPartition, Range<i64>)],

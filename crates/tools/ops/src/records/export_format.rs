@@ -64,7 +64,8 @@ impl ExportFormat {
         format!("\u{feff}partition,offset,timestamp,key,{rest}\r\n")
     }
 
-    /// One record with its line ending. `columns`, if any, replace the value and the headers.
+    /// Formats one record as a line of the export file, with its line ending. If there are
+    /// `columns`, they are written instead of the value and the headers.
     pub(super) fn line(self, record: &ConsumerRecord, cells: &Cells, columns: &[Column]) -> String {
         match self {
             Self::JsonLines => format!("{}\n", json_line(record, cells, columns)),
@@ -130,7 +131,9 @@ fn csv_cell(cell: Cell<'_>) -> String {
     }
 }
 
-/// Control characters count as binary, because CSV readers drop them or stop at them.
+/// Formats `bytes` as a CSV cell: as text if possible, otherwise as prefixed base64. Control
+/// characters other than tabs and line breaks count as binary, because CSV readers drop them or
+/// stop at them.
 fn data_cell(bytes: &[u8]) -> String {
     let is_binary = |it: char| it.is_ascii_control() && !matches!(it, '\t' | '\r' | '\n');
     match std::str::from_utf8(bytes) {

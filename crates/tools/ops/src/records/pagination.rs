@@ -94,7 +94,8 @@ impl Source {
         Some(SharedLog::sharing(self.connections.get(connection)?, partition.clone(), bytes))
     }
 
-    /// Scans a whole range of offsets in order, with the filter for records as they are stored.
+    /// Scans `range` of a partition in offset order. It applies only the filter on raw records,
+    /// without schema decoding.
     pub(super) fn scan(
         &self,
         partition: &TopicPartition,

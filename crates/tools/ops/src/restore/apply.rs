@@ -20,23 +20,26 @@ use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 
-/// How long a partition may lack a leader, and how long a broker may take to apply a change.
+/// How long a restore waits for a partition to get a leader, or for a broker to apply a metadata
+/// change.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(120);
-/// The number of ACLs or topics per request, which keeps it below the controller's batch limit.
+/// The maximum number of ACLs per request, which keeps a request below the controller's batch
+/// limit. `TOPICS_PER_REQUEST` does the same for topics.
 const ACLS_PER_REQUEST: usize = 1_000;
 const TOPICS_PER_REQUEST: usize = 5;
 const RUN_AGAIN: &str = "then run the same command again";
 
-/// A plan with the options that it is applied with.
+/// A restore plan, with the request's options and the admin client that applies it.
 pub(super) struct Restore<'a> {
     pub(super) admin: &'a Admin,
     pub(super) request: &'a RestoreRequest,
     pub(super) plan: &'a Plan,
-    /// Whether the existing, empty topic of the schema registry is filled.
+    /// Whether the restore writes into this cluster's existing, empty `_schemas` topic.
     pub(super) reuses_schemas: bool,
 }
 
-/// Whether the plan has the registry's topic, and this cluster has it too but never wrote to it.
+/// Whether the restore can write into this cluster's existing `_schemas` topic. That is the case if
+/// the plan includes the topic and nothing was ever written to it here.
 pub(super) async fn may_reuse_schemas_topic(admin: &Admin, plan: &Plan) -> Result<bool, Failure> {
     if !plan.topics.iter().any(|it| it.name == SCHEMAS_TOPIC && it.target == Target::Exists) {
         return Ok(false);
@@ -73,7 +76,8 @@ impl Restore<'_> {
         }
     }
 
-    /// The topics that this run has to finish.
+    /// Iterates over the topics that still have to be restored: those not created yet or only
+    /// partly restored, and an empty `_schemas` topic that is reused.
     fn unfinished(&self) -> impl Iterator<Item = &TopicPlan> {
         self.plan.topics.iter().filter(|topic| match topic.target {
             Target::Absent | Target::Restoring => true,
@@ -232,7 +236,8 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Removes the mirror options, and waits until every leader accepts writes.
+    /// Removes the mirror configs that keep the restored topics read-only, and waits until every
+    /// leader accepts writes.
     async fn make_writable(&self) -> Outcome {
         let removals = || MIRROR_OPTIONS.map(|name| (name.to_owned(), ConfigOperation::Delete));
         let changes = self.unfinished().map(|topic| (resource(topic), removals().into())).collect();

@@ -43,7 +43,8 @@ pub(super) async fn plan(
     }
 }
 
-/// Asks every broker, because each remembers which cluster owns the prefix.
+/// Makes this cluster the owner of the object store's prefix. Sends the request to every broker,
+/// because each one remembers which cluster owns the prefix.
 pub(super) async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
     for broker in brokers(admin).await? {
         ask(admin, broker, &CatalogQuery::TakeOver, monitor).await?;
@@ -51,7 +52,8 @@ pub(super) async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outco
     Ok(())
 }
 
-/// The partitions that are being restored. A broker that does not respond is left out.
+/// Asks the brokers for the status of each partition that is being restored from the object store.
+/// A broker that does not respond is left out.
 pub(super) async fn adoptions(admin: &Admin, retry: bool) -> Result<Vec<AdoptionStatus>, Failure> {
     let name = CatalogQuery::Adoptions { retry }.to_string();
     let requests = brokers(admin).await?.into_iter().map(|id| admin.describe_lines(id, &name));
@@ -91,7 +93,8 @@ async fn ask_any(
     .await
 }
 
-/// Repeats `query` until the broker has finished it. Each of its store requests has a deadline.
+/// Sends a catalog `query` to `broker`, and repeats it until the result is ready. The wait is
+/// bounded, because each of the broker's requests to the object store has a deadline.
 async fn ask(
     admin: &Admin,
     broker: BrokerId,

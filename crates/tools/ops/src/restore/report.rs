@@ -10,11 +10,11 @@ use super::request::{RestoreRequest, SCHEMAS_TOPIC};
 pub struct RestoreReport {
     /// Whether nothing was changed.
     pub dry_run: bool,
-    /// The store's location.
+    /// The location of the object store.
     pub location: String,
-    /// The catalog that was used.
+    /// The catalog in the object store from which the restore was planned.
     pub source: Source,
-    /// The time of the restored consumer offsets, in Unix milliseconds.
+    /// The time at which the restored consumer group offsets were recorded, in Unix milliseconds.
     pub mark_ms: i64,
     /// The topics.
     pub topics: Vec<TopicReport>,
@@ -35,7 +35,7 @@ pub struct TopicReport {
     pub topic: String,
     /// The outcome for the topic.
     pub state: TopicState,
-    /// How the store has its records.
+    /// The form in which the topic's records are kept in the object store.
     pub storage: Storage,
     /// Its partitions. Empty if the topic was skipped.
     pub partitions: Vec<PartitionReport>,
@@ -45,13 +45,13 @@ pub struct TopicReport {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TopicState {
-    /// A dry run would restore it.
+    /// The topic would be restored, but this is a dry run.
     Planned,
-    /// This run restored it, or finished restoring it.
+    /// This run restored the topic, or finished restoring it.
     Restored,
-    /// An earlier run restored it.
+    /// An earlier run already restored the topic.
     Unchanged,
-    /// Another topic has its name.
+    /// The topic was not restored, because a different topic with its name exists.
     Skipped,
 }
 
@@ -64,7 +64,8 @@ pub struct PartitionReport {
     pub start: i64,
     /// The offset after the last restored one.
     pub end: i64,
-    /// The number of stored offsets that were left out to keep transactions whole.
+    /// The number of offsets in the object store that were not restored, to avoid restoring only
+    /// part of a transaction.
     pub left_out: i64,
     /// The number of offsets that the partition had, but the store lacks.
     pub not_stored: i64,

@@ -10,7 +10,7 @@ pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 pub struct RestoreRequest {
     /// The topics to restore, and the point in time.
     pub selection: PlanRequest,
-    /// Topic configs that replace the stored ones.
+    /// Topic configs that override those saved in the object store.
     pub configs: Configs,
     /// The replication factor. By default the stored one, limited by the number of brokers.
     pub replicas: Option<i16>,
@@ -22,7 +22,8 @@ pub struct RestoreRequest {
     pub no_offsets: bool,
     /// Whether to leave out dynamic broker options, group options and quotas.
     pub no_settings: bool,
-    /// Whether this cluster becomes the one that writes under the store's prefix.
+    /// Whether this cluster takes over ownership of the object store's prefix, and so becomes the
+    /// cluster that writes there.
     pub take_over: bool,
     /// Whether to only plan and validate the restore.
     pub dry_run: bool,

@@ -13,8 +13,8 @@ use super::rules::{Finding, Level};
 use crate::certificate_expiry;
 use crate::command_error::Failure;
 
-/// Checks the stores that `config` names. One that cannot be read is only a note, because the file
-/// may be meant for another machine or user.
+/// Checks the certificates in the keystores and truststores that `config` names. An unreadable
+/// store is only a note, because the configuration may be meant for another machine or user.
 pub(super) fn of_file(env: &Env, config: &NodeConfig) -> Vec<Finding> {
     let now_ms = env.clock.wall_ms();
     let of_entry = |entry: StoreEntry| {

@@ -13,9 +13,9 @@ struct HttpEndpoint<'a> {
     listeners: &'a HttpConfig,
     /// Whether `keld.http.access.control` lists the endpoint.
     is_controlled: bool,
-    /// The severity if any remote client can use the endpoint.
+    /// The severity of the audit finding if the endpoint turns out to be open to any remote client.
     level: Level,
-    /// The actions that the endpoint offers.
+    /// A description of what a client can do through the endpoint, for the audit finding.
     may: &'static str,
 }
 
@@ -62,7 +62,8 @@ pub(super) fn audit(config: &NodeConfig) -> Vec<Finding> {
     findings
 }
 
-/// The most severe exposure of one listener.
+/// Returns the most severe security finding for `endpoint` as served on `listener`, or `None` if
+/// there is none.
 fn exposure(
     config: &NodeConfig,
     endpoint: &HttpEndpoint<'_>,
@@ -114,7 +115,8 @@ mod tests {
 
     use super::*;
 
-    /// Audits a node with SCRAM and an authorizer.
+    /// Audits a test node that has SCRAM and an authorizer. `more` holds additional lines of its
+    /// configuration.
     fn audited(more: &str) -> Vec<Finding> {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\n\

@@ -17,8 +17,8 @@ use crate::arguments::joined;
 use crate::text::properties_value;
 use crate::user_files;
 
-/// Reports each listener between nodes on which the nodes' principal is not a super user. `given`
-/// holds the properties of `config`.
+/// Reports each inter-broker or controller listener on which the nodes' own principal is not a
+/// super user. `given` holds the raw properties from which `config` was parsed.
 pub(super) fn findings(config: &NodeConfig, given: &Properties) -> Vec<Finding> {
     let Some(authorization) = &config.authorization else { return Vec::new() };
     let controllers = config.quorum.voters.len().max(config.quorum.bootstrap_servers.len());
@@ -72,8 +72,8 @@ pub(super) fn findings(config: &NodeConfig, given: &Properties) -> Vec<Finding> 
     findings.into_iter().map(|finding| Finding { remedy: remedy.clone(), ..finding }).collect()
 }
 
-/// The principal that other nodes give to this node's connections to `listener`, if the
-/// configuration reveals it.
+/// Returns the principal as which other nodes authenticate this node when it connects to their
+/// `listener`. `None` if the node's configuration properties, `given`, do not determine it.
 fn principal(
     given: &Properties,
     listener: &ListenerName,
@@ -108,7 +108,8 @@ fn principal(
     Some(Principal::new("User", user))
 }
 
-/// The entry that a node would take from the JAAS file in `KAFKA_OPTS`.
+/// Returns the JAAS entry that a node would use for `listener` and `mechanism`, from the JAAS file
+/// that `KAFKA_OPTS` names.
 fn jaas_file_entry(listener: &ListenerName, mechanism: &str) -> Option<String> {
     let (options, home) = (std::env::var("KAFKA_OPTS").ok()?, std::env::var("HOME").ok());
     let sections = JaasSections::parse(&user_files::text(jvm_path(&options, JAAS_PROPERTY)?).ok()?);
@@ -118,7 +119,8 @@ fn jaas_file_entry(listener: &ListenerName, mechanism: &str) -> Option<String> {
         .ok()?
 }
 
-/// The subject of the certificate in a keystore that issued none of the others.
+/// Returns the subject of a keystore's leaf certificate: the one that did not issue any of the
+/// others.
 fn subject(keystore: &StoreOptions) -> Option<String> {
     let bytes = match (&keystore.certificates, &keystore.location) {
         (Some(inline), _) => inline.reveal().as_bytes().to_vec(),

@@ -133,7 +133,7 @@ impl BrokerResponses {
             .with_hint("undelete needs current Keld brokers; `keld topic load` restores a backup"))
     }
 
-    /// Whether any broker has a grace period.
+    /// Whether any broker is configured to keep deleted topics for a grace period.
     pub(super) fn has_grace_period(&self) -> bool {
         self.by_broker.values().any(|response| response.broker.grace_ms > 0)
     }
@@ -198,7 +198,7 @@ pub async fn purge(
     Ok(deleted)
 }
 
-/// Adds `ids` to the cluster's list of purged topics, and drops its oldest entries.
+/// Adds `ids` to the cluster's list of purged topic IDs, and drops the oldest entries of that list.
 async fn record_purge(admin: &Admin, ids: &[String], validate_only: bool) -> Outcome {
     let cluster = ConfigResource::new(ConfigResourceType::Broker, "");
     let listed =

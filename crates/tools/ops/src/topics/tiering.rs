@@ -28,11 +28,11 @@ pub struct TieredPartition {
     pub upload_lag_bytes: Option<u64>,
     /// The number of sealed segments that are not uploaded.
     pub upload_lag_segments: Option<u64>,
-    /// The partition's current fault.
+    /// The partition's current tiered storage fault, if any.
     pub fault: Option<TieringFault>,
     /// The leader's use of the object store, for all of its partitions.
     pub store: Option<StoreUsage>,
-    /// The reason why values are unknown.
+    /// The reason why some of this partition's values are unknown, if any are.
     pub unknown: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub struct StoreUsage {
     pub broker: i32,
     /// The share of remote reads that the cache served. `None` before the first read.
     pub cache_hit_percent: Option<u64>,
-    /// The location, the counts and the current fault.
+    /// The object store's location, its request counts and its current fault.
     #[serde(flatten)]
     pub status: StoreStatus,
 }

@@ -43,7 +43,7 @@ pub struct UndeleteRequest {
 /// A topic that was brought back.
 #[derive(Debug, Serialize)]
 pub struct UndeletedTopic {
-    /// The topic's name now.
+    /// The name under which the topic was undeleted.
     pub topic: String,
     /// The number of partitions.
     pub partitions: usize,
@@ -51,7 +51,7 @@ pub struct UndeletedTopic {
     pub records: u64,
     /// The number of groups that have their committed offsets back.
     pub groups: usize,
-    /// The differences from the topic as it was deleted.
+    /// Warnings about how the undeleted topic differs from the topic that was deleted.
     pub warnings: Vec<String>,
 }
 
@@ -109,7 +109,8 @@ pub async fn undelete(
     Ok(Partial { report: UndeletedTopic { topic, partitions, records, groups, warnings }, outcome })
 }
 
-/// Picks the deleted topic, and tells whether the `existing` topic is already its continuation.
+/// Picks the deleted topic that `request` names. Also returns whether the topic with the ID
+/// `existing` is that same topic, already brought back by an earlier run.
 fn choose(
     listed: &BrokerResponses,
     request: &UndeleteRequest,
@@ -151,7 +152,8 @@ fn not_kept(listed: &BrokerResponses, request: &UndeleteRequest) -> Failure {
     })
 }
 
-/// Refuses to lose records, unless the request allows it.
+/// Fails if some partition of the deleted topic has no complete replica on a live broker, unless
+/// `request` allows data loss.
 fn check_complete(
     kept: &KeptTopic,
     record: &DeletedTopic,
@@ -237,7 +239,8 @@ async fn create(
     Ok(())
 }
 
-/// Looks up an offset of each partition, in order.
+/// Looks up the offset that `spec` selects in each of `partitions`, and returns them in the same
+/// order.
 async fn offsets(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -255,7 +258,8 @@ async fn offsets(
     listed.into_iter().map(offset).collect()
 }
 
-/// Fails if a leader lacks the records that it kept a moment ago.
+/// Fails if a partition of the undeleted topic ends below the committed offset that its source
+/// replica reported before the undelete. `ends` holds each partition's current end offset.
 fn check_ends(name: &TopicName, sources: &[Source], ends: &[i64]) -> Outcome {
     let mut pairs = sources.iter().zip(ends).enumerate();
     let Some((index, (source, end))) = pairs.find(|(_, (it, end))| **end < it.kept.committed)
@@ -291,8 +295,9 @@ async fn abort_orphans(
     Ok(())
 }
 
-/// Commits the kept offsets that the coordinators have not restored themselves. Returns the number
-/// of groups that have their offsets, and the last failure.
+/// Commits the group offsets that the brokers saved with the deleted topic, unless the group
+/// coordinators have already restored them. Returns the number of groups whose offsets are back,
+/// and the last failure.
 async fn restore_offsets(admin: &Admin, name: &TopicName, records: &Records) -> (usize, Outcome) {
     let mut by_group: BTreeMap<&str, BTreeMap<TopicPartition, GroupOffset>> = BTreeMap::new();
     for kept in records.values().flat_map(|record| &record.offsets) {

@@ -1,8 +1,9 @@
-//! One consumer instance: a Kafka consumer, and the polled records that no response has had yet.
+//! One consumer instance: a Kafka consumer, and a buffer of polled records that have not been
+//! returned to the HTTP client yet.
 //!
 //! A commit must never include those buffered records. The consumer auto-commits only in `poll`,
-//! which runs with an empty buffer, and in `close`. Everything else that depends on the
-//! consumer's positions goes through [`Instance::rewound`].
+//! which runs with an empty buffer, and in `close`. Everything else that depends on the consumer's
+//! positions goes through [`Instance::rewound`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -36,8 +36,8 @@ pub(crate) struct Consumers(Mutex<BTreeMap<InstanceKey, Entry>>);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct InstanceKey {
     owner: Principal,
-    /// The groups of the owner's token. The consumer has their permissions, so a token with other
-    /// groups must not reach it.
+    /// The user groups in the token of the consumer instance's creator. The consumer runs with
+    /// those groups' permissions, so a token with different groups must not be able to use it.
     owner_groups: Vec<String>,
     group: String,
     name: String,
@@ -220,7 +220,8 @@ impl Consumers {
         }
     }
 
-    /// Locks the map, from which the instance `key` is removed first if it has ended.
+    /// Locks and returns the map of consumer instances. First removes the instance `key` if it has
+    /// ended.
     fn entries(
         &self,
         env: &Env,

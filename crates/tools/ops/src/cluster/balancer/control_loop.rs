@@ -1,5 +1,5 @@
-//! The deciding loop of self-balancing. It takes observations and returns requests, without any
-//! I/O.
+//! The control loop of self-balancing. It takes observations of the cluster and returns the admin
+//! requests to send, without doing any I/O itself.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -17,30 +17,35 @@ use crate::cluster::placement_plan::{self, Assignment, Goal, Layout, Move, Polic
 use crate::cluster::planned_change::PlannedChange;
 use crate::text::{human_bytes, plural};
 
-/// A difference in traffic matters if it adds up to `keld.balancer.min.bytes` in this many seconds.
+/// A difference in traffic between brokers is worth a move only if it adds up to
+/// `keld.balancer.min.bytes` within this many seconds.
 const TRAFFIC_HORIZON_SECONDS: u64 = 300;
 
-/// The maximum number of planned moves in the status.
+/// The maximum number of planned partition moves that the balancer's status report lists.
 const PLAN_SHOWN_MAX: usize = 1_000;
 
-/// The number of finished moves in the status.
+/// The maximum number of finished partition moves that the balancer's status report lists.
 const RECENT_MAX: usize = 50;
 
-/// The balancer's state in the cluster's configuration.
+/// The balancer's moves in flight and their throttle, as it stores them in the cluster-wide broker
+/// configs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecordedMoves {
     /// The replicas that the balancer is creating.
     pub moves: BTreeSet<IncomingReplica>,
-    /// Their throttle, in bytes per second per receiving broker.
+    /// The replication throttle of the balancer's moves, in bytes per second per receiving broker.
     pub rate: Option<u64>,
 }
 
-/// The requests of one step, in the order in which they must be sent.
+/// The admin requests that one step of the balancer's control loop calls for, in the order in which
+/// they must be sent.
 #[derive(Clone, Debug, Default)]
 pub struct Decision {
-    /// The state to store, if it has changed. No move may start unless this succeeds.
+    /// The moves in flight and their throttle, to be stored in the cluster's configuration. `None`
+    /// if they are unchanged. No move may start unless storing them succeeds.
     pub record: Option<RecordedMoves>,
-    /// The reassignments to start, and with `None` those to cancel.
+    /// The target replicas of each partition to reassign. `None` cancels the partition's ongoing
+    /// reassignment.
     pub reassign: BTreeMap<TopicPartition, Option<Vec<BrokerId>>>,
     /// The partitions whose preferred leader is to be elected.
     pub elect: Vec<TopicPartition>,
@@ -48,7 +53,7 @@ pub struct Decision {
     pub events: Vec<Event>,
 }
 
-/// The control loop of the elected broker.
+/// The self-balancing control loop, which runs on one elected broker.
 #[derive(Debug, Default)]
 pub struct Balancer {
     began: Option<Duration>,
@@ -58,11 +63,13 @@ pub struct Balancer {
     in_flight: MovesInFlight,
     /// The moves of the latest plan that have not started.
     waiting: VecDeque<Move>,
-    /// Whether `waiting` is being executed, and not just shown.
+    /// Whether the planned moves in `waiting` are being executed, rather than only reported.
     is_executing: bool,
-    /// Since when every plan has had moves.
+    /// The time since which the cluster has been continuously unbalanced, meaning that every plan
+    /// had moves.
     unbalanced_since: Option<Duration>,
-    /// The partitions that only a repair may move, with the time of their last move.
+    /// The partitions that must not be moved again merely to even out load, with the time of their
+    /// last move.
     resting: BTreeMap<TopicPartition, Duration>,
     /// The drained and the demoted brokers at the last step.
     marks: Option<[BTreeSet<BrokerId>; 2]>,
@@ -80,7 +87,7 @@ impl Balancer {
         Self { status, ..Self::default() }
     }
 
-    /// The report on the last step.
+    /// Returns the balancer's status as of the last step of the control loop.
     pub fn status(&self) -> &BalancerStatus {
         &self.status
     }
@@ -90,7 +97,8 @@ impl Balancer {
         !self.in_flight.is_empty() || self.is_executing
     }
 
-    /// Decides what to do about an observation.
+    /// Runs one step of the control loop: decides which partition moves to start or cancel, given
+    /// the cluster state in `observation`.
     pub fn step(&mut self, observation: &Observation, config: &BalancerConfig) -> Decision {
         let (now, mut decision) = (observation.now, Decision::default());
         // A request of the previously elected broker may still be on its way.
@@ -141,7 +149,9 @@ impl Balancer {
         self.is_executing = false;
     }
 
-    /// Updates the histories and the moves in flight. Returns whether a manual reassignment runs.
+    /// Updates the partition history, the broker history and the moves in flight from
+    /// `observation`. Returns whether a reassignment that the balancer did not start is in
+    /// progress.
     fn observe(
         &mut self,
         observation: &Observation,
@@ -244,8 +254,11 @@ impl Balancer {
         self.waiting = moves.into();
     }
 
-    /// How much longer the imbalance must last before the plan is executed. A lost replica has
-    /// already waited for its broker, and a drain was ordered.
+    /// Returns how much longer the imbalance must persist before the plan is executed, or `None` if
+    /// there is no need to wait.
+    ///
+    /// A plan that rebuilds lost replicas or drains a broker does not wait: a dead broker has
+    /// already been waited for, and a drain is an operator's request.
     fn confirmation(&self, now: Duration, config: &BalancerConfig) -> Option<Duration> {
         let is_repair =
             |change: &Move| change.serves(Goal::LostReplica) || change.serves(Goal::Drain);
@@ -263,8 +276,9 @@ impl Balancer {
         (self.is_executing, self.unbalanced_since) = (!self.waiting.is_empty(), None);
     }
 
-    /// The partitions whose preferred leader could lead but does not. A reassignment changes only
-    /// the preference.
+    /// Returns the partitions that need a leader election: their preferred leader is in sync and
+    /// eligible, but is not the leader. A reassignment alone changes only which replica is
+    /// preferred.
     fn elections(&self, observation: &Observation) -> Vec<TopicPartition> {
         let is_due = |view: &PartitionView| {
             view.replicas.first().is_some_and(|first| {
@@ -279,7 +293,8 @@ impl Balancer {
         due.map(|(name, _)| name.clone()).take(LEADER_CHANGES_MAX).collect()
     }
 
-    /// The state to store, if it differs from the one in `config`.
+    /// Returns the moves in flight and their throttle, if they differ from those stored in `config`
+    /// and so must be written. With `is_handover`, the moves already stored are kept too.
     fn record(&mut self, config: &BalancerConfig, is_handover: bool) -> Option<RecordedMoves> {
         let mut moves: BTreeSet<IncomingReplica> = self.in_flight.incoming().collect();
         if is_handover {
@@ -362,7 +377,8 @@ impl Balancer {
     }
 }
 
-/// Sums a status up as a state and a sentence.
+/// Derives the balancer's state, and one sentence that explains it, from `status`. `hold` is the
+/// reason why no move may start, and `confirmation` is how much longer the imbalance must persist.
 fn summary(
     status: &BalancerStatus,
     mode: BalancerMode,

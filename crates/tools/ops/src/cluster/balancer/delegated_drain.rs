@@ -13,13 +13,17 @@ use crate::progress_reporter::{Monitor, PhaseProgress};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The time without a move after which the caller takes over. It covers the balancer's pause after
-/// a new mark, and its next measurement.
+/// If self-balancing moves nothing for this long, the drain command moves the replicas itself. It
+/// is long enough for the balancer's pause after a broker is marked as drained, plus its next
+/// measurement.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Waits while self-balancing empties the marked `brokers`, which hold `bytes` bytes, and reports
-/// what it did. Returns `None` at once unless its mode is `on` and the brokers are up. The caller
-/// must plan again afterwards, because the balancer may have to hold still.
+/// Waits while self-balancing moves the replicas off the drained `brokers`, which hold `bytes`
+/// bytes, and reports what it moved. Returns `None` at once unless self-balancing is in mode `on`
+/// and those brokers are up.
+///
+/// The caller must plan again afterwards, because the balancer may have paused before the drain was
+/// complete.
 pub async fn await_drain(
     admin: &Admin,
     brokers: &BTreeSet<BrokerId>,

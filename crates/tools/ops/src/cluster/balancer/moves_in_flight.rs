@@ -21,21 +21,21 @@ use crate::cluster::planned_change::PlannedChange;
 /// The time for a requested reassignment to appear in the metadata.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A move whose new replicas have not grown for this long is cancelled, so that it does not block
-/// later plans.
+/// A partition move is cancelled if its new replicas have not grown for this long, so that it does
+/// not block later plans.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The maximum number of copies to or from one broker at a time.
 const COPIES_PER_BROKER_MAX: usize = 5;
 
-/// The maximum number of copies at a time. With the longest topic names, their list still fits a
-/// config value.
+/// The maximum number of partition moves that copy data at one time. The balancer stores their list
+/// in one config value, and this many fit even with the longest topic names.
 const COPIES_MAX: usize = 100;
 
 /// The maximum number of leader changes per step. Each interrupts a partition's clients briefly.
 pub(super) const LEADER_CHANGES_MAX: usize = 100;
 
-/// A change in the life of a move, for the log.
+/// The start, completion or abandonment of a partition move, reported for logging.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The balancer requests the move.
@@ -62,7 +62,7 @@ struct InFlight {
     copied_bytes: u64,
 }
 
-/// The result of comparing the moves with an observation.
+/// The changes in the moves in flight that one observation of the cluster revealed.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) finished: Vec<Move>,
@@ -72,7 +72,7 @@ pub(super) struct Progress {
     pub(super) is_overridden: bool,
 }
 
-/// The moves in flight.
+/// The partition moves that the balancer has started and that have not ended yet.
 #[derive(Debug, Default)]
 pub(super) struct MovesInFlight(BTreeMap<TopicPartition, InFlight>);
 
@@ -111,7 +111,9 @@ impl MovesInFlight {
         self.0.insert(flight.change.partition.clone(), flight);
     }
 
-    /// Takes over the reassignments that a previously elected broker recorded.
+    /// Starts tracking the ongoing reassignments that the previous balancer started. `recorded`
+    /// lists the new replicas of those reassignments, as that balancer stored them in the cluster's
+    /// configuration.
     pub(super) fn adopt(
         &mut self,
         recorded: &BTreeSet<IncomingReplica>,
@@ -140,7 +142,8 @@ impl MovesInFlight {
         }
     }
 
-    /// Advances every move, and removes those that have ended.
+    /// Updates each move in flight from `observation`, and removes those that have ended. `dead`
+    /// holds the brokers that count as dead.
     pub(super) fn follow(
         &mut self,
         observation: &Observation,
@@ -186,7 +189,8 @@ impl MovesInFlight {
 }
 
 impl InFlight {
-    /// Returns whether the move is still in flight.
+    /// Updates this move from the partition's current state `view`, and records any outcome in
+    /// `progress`. Returns whether the move is still in flight.
     fn follow(
         &mut self,
         view: &PartitionView,

@@ -8,7 +8,7 @@ use keld_types::{BrokerEpoch, BrokerId, TopicId, TopicPartition};
 use super::throttle::LatencyHistogram;
 use crate::cluster::placement_plan::Space;
 
-/// Everything that one step of the control loop knows about the cluster.
+/// The state of the cluster, as the input to one step of the balancer's control loop.
 #[derive(Clone, Debug)]
 pub struct Observation {
     /// The monotonic time.
@@ -64,7 +64,8 @@ pub struct PartitionView {
 /// The log directories of one broker, taken together.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerDisks {
-    /// Whether a directory is neither failed nor cordoned.
+    /// Whether the broker can receive replicas: at least one of its log directories is neither
+    /// failed nor cordoned.
     pub(super) takes_replicas: bool,
     pub(super) space: Option<Space>,
     /// The size of each replica, in bytes.
@@ -88,14 +89,15 @@ impl PartitionView {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
     }
 
-    /// The replicas before the reassignment in progress, if there is one.
+    /// Returns the partition's replicas, without those that an ongoing reassignment is adding.
     pub(super) fn origin(&self) -> Vec<BrokerId> {
         self.replicas.iter().copied().filter(|id| !self.adding.contains(id)).collect()
     }
 }
 
 impl Observation {
-    /// The size of a replica, if this step measured it.
+    /// The size in bytes of the replica of `partition` on `broker`, if this observation includes
+    /// it.
     pub(super) fn size(&self, partition: &TopicPartition, broker: BrokerId) -> Option<u64> {
         self.disks.as_ref()?.get(&broker)?.as_ref().ok()?.sizes.get(partition).copied()
     }

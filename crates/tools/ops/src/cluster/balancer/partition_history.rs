@@ -22,7 +22,8 @@ pub(super) struct Measured {
     replicas: Vec<BrokerId>,
     /// The last size in bytes, and when it was measured.
     size: Option<(u64, Duration)>,
-    /// The highest sizes of the previous and the current period.
+    /// The partition's largest size in bytes during the previous and during the current
+    /// `PEAK_PERIOD`.
     peaks: [u64; 2],
     /// The smoothed growth of the log, in bytes per second.
     smoothed: Option<f64>,
@@ -44,7 +45,8 @@ impl Measured {
         self.smoothed.map(|rate| rate as u64)
     }
 
-    /// The traffic that a new replica must outrun, in bytes per second.
+    /// The partition's write rate in bytes per second. A new replica must copy faster than this to
+    /// catch up.
     pub(super) fn inflow(&self) -> u64 {
         self.latest.max(self.smoothed.unwrap_or(0.0)) as u64
     }
@@ -115,7 +117,8 @@ impl PartitionHistory {
         self.partitions.get(partition)
     }
 
-    /// The measurements in the order of the partitions of the last observation.
+    /// Iterates over the measurements of all partitions, in the same order as the partitions of the
+    /// last observation.
     pub(super) fn all(&self) -> impl Iterator<Item = &Measured> {
         self.partitions.values()
     }

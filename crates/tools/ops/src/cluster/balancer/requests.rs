@@ -46,7 +46,8 @@ pub fn report_entries(report: &impl Serialize) -> Vec<String> {
     chars.chunks(ENTRY_CHARS_MAX).map(String::from_iter).collect()
 }
 
-/// Reads a report. `None` if the broker does not know it.
+/// Reads the JSON report that `broker` serves as the hidden config `name`. Returns `None` if the
+/// broker does not provide it.
 async fn read_report<T: DeserializeOwned>(
     admin: &Admin,
     broker: BrokerId,
@@ -150,13 +151,14 @@ pub async fn measure_latencies(
 /// The requests of a [`Decision`] that failed.
 #[derive(Debug, Default)]
 pub struct Failures {
-    /// The moves that have certainly not started.
+    /// The partitions whose requested reassignment is known not to have started.
     pub rejected: Vec<TopicPartition>,
     /// The first error.
     pub error: Option<String>,
 }
 
-/// Sends the requests of a decision.
+/// Sends the admin requests that the balancer's `decision` calls for, and returns those that
+/// failed.
 pub async fn execute(admin: &Admin, decision: &Decision) -> Failures {
     let mut failures = Failures::default();
     if let Err(failure) = try_execute(admin, decision, &mut failures).await {
@@ -204,7 +206,8 @@ async fn try_execute(
     Ok(())
 }
 
-/// Stores the moves and their throttle in one change, or removes both options.
+/// Stores the balancer's moves in flight and their throttle as two cluster-wide broker configs, in
+/// one request. A config whose value would be empty is deleted.
 async fn store(
     admin: &Admin,
     RecordedMoves { moves, rate }: &RecordedMoves,

@@ -9,21 +9,23 @@ use keld_types::{BrokerEpoch, BrokerId};
 
 use super::observation::ClusterView;
 
-/// The length of the balancer's memory for restarts and moves, in settle periods: an hour by
-/// default.
+/// How long the balancer remembers broker restarts and partition moves, as a multiple of its settle
+/// period. That is an hour by default.
 pub(super) const MEMORY_PERIODS: u32 = 12;
 
-/// A broker that returns this often within the balancer's memory is flapping.
+/// A broker counts as flapping if it comes back up this many times within `MEMORY_PERIODS` settle
+/// periods (an hour by default).
 const RETURNS_FLAPPING: usize = 3;
 
-/// A broker that returns twice in this time after it was declared dead is flapping too. Otherwise
-/// it would be emptied and refilled for ever.
+/// A broker also counts as flapping if it comes back from being declared dead twice within this
+/// time. Without this rule, the balancer would keep moving its replicas away and back.
 const REVIVAL_MEMORY: Duration = Duration::from_secs(24 * 3600);
 
-/// The pause after a broker is marked. A drain that moves the replicas itself starts within it.
+/// How long the balancer pauses after a broker is marked as drained or demoted. A drain command
+/// that moves the replicas itself starts its reassignments within this time.
 const MARK_PAUSE: Duration = Duration::from_secs(10);
 
-/// The reason why no move may start.
+/// The reason why the balancer may not start any partition move now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Hold {
     ManyDown { down: usize, total: usize },
@@ -38,7 +40,8 @@ pub(super) enum Hold {
 }
 
 impl Hold {
-    /// Whether the cluster is in a passing state, for which a plan would mislead.
+    /// Whether the status should hide the plan, because the cluster is in a temporary state (such
+    /// as a broker outage) in which a plan would be misleading.
     pub(super) fn hides_plan(&self) -> bool {
         matches!(
             self,
@@ -94,11 +97,11 @@ struct TrackedBroker {
     epoch: Option<BrokerEpoch>,
     down_since: Option<Duration>,
     joined_at: Option<Duration>,
-    /// When the broker last returned, or was last seen catching up after that.
+    /// When the broker last came back up, or was last seen catching up after that restart.
     restarted_at: Option<Duration>,
     is_catching_up: bool,
     returns: VecDeque<Duration>,
-    /// The returns after the broker had been declared dead.
+    /// The times at which the broker came back up after it had been declared dead.
     revivals: VecDeque<Duration>,
     has_replicas: bool,
 }
@@ -121,7 +124,8 @@ impl TrackedBroker {
     }
 }
 
-/// The recent history of the brokers, and of the operator's own changes.
+/// Tracks recent broker restarts and outages, manual reassignments and drains, to decide whether
+/// the cluster is stable enough for balancing.
 #[derive(Debug, Default)]
 pub(super) struct Stability {
     brokers: BTreeMap<BrokerId, TrackedBroker>,
@@ -197,7 +201,8 @@ impl Stability {
         self.brokers.iter().filter(|(_, broker)| broker.is_flapping()).map(|(id, _)| *id).collect()
     }
 
-    /// The hold that brokers which are down cause.
+    /// Returns why balancing must wait because of brokers that are down: a third or more of them
+    /// are down, or one has not been down long enough to count as dead.
     pub(super) fn outage(&self, now: Duration, config: &BalancerConfig) -> Option<Hold> {
         let is_down = |broker: &TrackedBroker| broker.down_since.is_some() && broker.has_replicas;
         let down = self.brokers.values().filter(|broker| is_down(broker)).count();
@@ -211,7 +216,8 @@ impl Stability {
         })
     }
 
-    /// The hold that the most recent change causes.
+    /// Returns why balancing must still wait after the most recent change, such as a broker restart
+    /// or a manual reassignment. `None` once the cluster has settled.
     pub(super) fn settling(&self, now: Duration, config: &BalancerConfig) -> Option<Hold> {
         let marked = self.marked_at.and_then(|at| left(at + config.settle.min(MARK_PAUSE), now));
         let left = |at: Option<Duration>| left(at? + config.settle, now);

@@ -14,23 +14,23 @@ use crate::cluster::planned_change::PlannedChange;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BalancerState {
-    /// The mode is `off`.
+    /// Self-balancing is turned off (mode `off`).
     Off,
     /// The cluster has one broker, so there is nothing to balance.
     SingleBroker,
-    /// The first measurement is still to come.
+    /// The balancer has not measured the cluster yet.
     Starting,
-    /// No move is worth its cost.
+    /// The cluster is balanced: no partition move would be worth its cost.
     Balanced,
-    /// No move helps, although a goal is not reached.
+    /// The cluster misses a balancing goal, but no partition move would improve it.
     Obstructed,
     /// There is a plan, which mode `advise` does not execute.
     Advising,
-    /// No move may start now.
+    /// The balancer is waiting, and may not start any partition move now.
     Holding,
-    /// The plan is being executed.
+    /// The balancer is executing its plan of partition moves.
     Moving,
-    /// A state of a later version.
+    /// A state that this version does not know, reported by a newer broker.
     #[default]
     #[serde(other)]
     Unknown,
@@ -57,13 +57,13 @@ impl BalancerState {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BalancerStatus {
-    /// The ID of the elected broker.
+    /// The ID of the broker that was elected to run the balancer.
     pub elected: i32,
     /// `off`, `advise` or `on`.
     pub mode: String,
     /// The control loop's current state.
     pub state: BalancerState,
-    /// The state and its cause, as a sentence.
+    /// One sentence that describes the balancer's state and the reason for it.
     pub message: String,
     /// When the sizes were last measured, in Unix milliseconds.
     pub measured_at_ms: Option<i64>,
@@ -73,21 +73,22 @@ pub struct BalancerStatus {
     pub plan: Vec<PlannedChange>,
     /// The number of moves that have not started.
     pub planned_moves: usize,
-    /// The bytes that those moves copy.
+    /// The number of bytes that the planned moves will copy.
     pub planned_bytes: u64,
     /// The moves in flight.
     pub moving: Vec<PlannedChange>,
     /// The throttle of the moves in flight, in bytes per second per receiving broker.
     pub throttle: Option<u64>,
-    /// The recent p99 of the produce latency. It is measured only in mode `on`.
+    /// The recent p99 produce latency in milliseconds. It is measured only while the self-balancing
+    /// mode is `on`.
     pub produce_p99_ms: Option<f64>,
-    /// The usual p99 while nothing is copied.
+    /// The baseline p99 produce latency in milliseconds, measured while no replica is being copied.
     pub baseline_p99_ms: Option<f64>,
     /// The last 50 finished moves, newest first.
     pub recent: Vec<FinishedMove>,
     /// The number of moves that have finished since this broker was elected, by goal.
     pub finished_moves: BTreeMap<Goal, u64>,
-    /// The bytes that those moves copied.
+    /// The number of bytes copied by the moves counted in `finished_moves`.
     pub finished_bytes: u64,
     /// The goals that no move can reach.
     pub obstacles: Vec<Obstacle>,
@@ -95,7 +96,8 @@ pub struct BalancerStatus {
     pub hot_partitions: Vec<HotPartition>,
     /// The IDs of the brokers that restart too often to take part in balancing.
     pub flapping: Vec<i32>,
-    /// The error of a request that failed within the last settle period.
+    /// The error of one of the balancer's admin requests, if one failed within the last settle
+    /// period.
     pub error: Option<String>,
     /// The obstacles, hot partitions, flapping brokers and the error, as messages for an operator.
     pub problems: Vec<Problem>,
@@ -104,15 +106,15 @@ pub struct BalancerStatus {
 /// A condition that self-balancing cannot fix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Problem {
-    /// The condition.
+    /// A description of the problem.
     pub message: String,
-    /// The operator's next step.
+    /// The suggested fix for the operator.
     pub remedy: String,
     /// Whether partitions have fewer replicas than they should.
     pub endangers_data: bool,
 }
 
-/// One broker's share of the cluster.
+/// The load on one broker, as the balancer reports it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BrokerLoad {
     /// The broker's ID.
@@ -136,7 +138,7 @@ pub struct BrokerLoad {
 pub struct FinishedMove {
     /// When the move finished, in Unix milliseconds.
     pub at_ms: i64,
-    /// The move.
+    /// The partition move that finished.
     pub change: PlannedChange,
 }
 

@@ -7,22 +7,28 @@ use std::time::Duration;
 use keld_types::BrokerId;
 use serde::{Deserialize, Serialize};
 
-/// The minimum time between two changes of the rate. Each is a metadata record.
+/// The minimum time between two changes of the replication throttle. Each change writes a record to
+/// the metadata log.
 const WINDOW_MIN: Duration = Duration::from_secs(2);
 
-/// After this time, a window with too few requests counts as having no producers.
+/// If a latency measurement window still has too few requests after this time, the cluster counts
+/// as having no producers.
 const WINDOW_MAX: Duration = Duration::from_secs(10);
 
-/// The number of requests below which a percentile means nothing.
+/// The minimum number of produce requests in a measurement window for its p99 latency to be
+/// meaningful.
 const REQUESTS_MIN: u64 = 50;
 
-/// Producers count as slowed down above this multiple of their usual p99.
+/// Producers count as slowed down by replica copying if their p99 latency exceeds this multiple of
+/// its baseline.
 const SLOWDOWN_MAX: f64 = 1.25;
 
-/// A rise of the p99 below this is noise, whatever its ratio.
+/// A rise in the p99 produce latency of less than this many milliseconds is ignored as noise, even
+/// if it is large relative to the baseline.
 const NOISE_MS: f64 = 0.5;
 
-/// The weight of a new window in the usual p99.
+/// The weight of the newest measurement window in the moving average that forms the baseline p99
+/// produce latency.
 const BASELINE_WEIGHT: f64 = 0.2;
 
 /// A broker's Produce requests since it started, by latency.
@@ -37,7 +43,8 @@ impl LatencyHistogram {
         self.buckets.iter().map(|(_, count)| count).sum()
     }
 
-    /// Adds the requests that `now` has counted since `before`.
+    /// Adds to each bucket the number of requests that a broker counted between two readings of its
+    /// cumulative histogram, `before` and `now`.
     fn add(&mut self, now: &Self, before: Option<&Self>) {
         // A broker's counts start anew when it restarts.
         let before = before.filter(|before| before.requests() <= now.requests());
@@ -70,13 +77,14 @@ pub(super) struct AdaptiveThrottle {
     previous: BTreeMap<BrokerId, LatencyHistogram>,
     window: LatencyHistogram,
     window_began: Duration,
-    /// Whether replicas were copied during the window.
+    /// Whether replicas were being copied during the current latency measurement window.
     is_window_disturbed: bool,
-    /// The usual p99 while nothing is copied, in milliseconds.
+    /// The baseline p99 produce latency in milliseconds, measured while no replica is being copied.
     pub(super) baseline_ms: Option<f64>,
-    /// The p99 of the last window, in milliseconds.
+    /// The p99 produce latency in the last measurement window, in milliseconds.
     pub(super) p99_ms: Option<f64>,
-    /// The rate that the latency allows. `None` while the balancer copies nothing.
+    /// The replica copy rate, in bytes per second, that the current produce latency allows. `None`
+    /// while the balancer copies nothing.
     allowed: Option<u64>,
 }
 
@@ -120,8 +128,11 @@ impl AdaptiveThrottle {
         self.is_window_disturbed = false;
     }
 
-    /// The rate for each receiving broker, in bytes per second. `inflow` is the highest traffic of
-    /// the partitions that one broker is receiving, or `None` if nothing is copied.
+    /// Returns the replication throttle for each receiving broker, in bytes per second, or `None`
+    /// if nothing is being copied.
+    ///
+    /// `inflow` is the total write rate of the partitions that a broker is receiving, for the
+    /// broker where it is highest. It is `None` if nothing is being copied.
     pub(super) fn rate(&mut self, inflow: Option<u64>, rate_max: u64) -> Option<u64> {
         let Some(inflow) = inflow else {
             self.allowed = None;

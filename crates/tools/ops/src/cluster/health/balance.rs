@@ -7,7 +7,8 @@ use crate::cluster::balancer::{BalancerState, BalancerStatus, Problem, requests}
 use crate::cluster::snapshot::ClusterSnapshot;
 use crate::text::{human_bytes, plural};
 
-/// Reports the elected broker's status. A single broker, and Apache Kafka, have none.
+/// Reports health findings from the status of self-balancing. There are none for a single broker or
+/// for Apache Kafka.
 pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     if snapshot.brokers.len() < 2 {
         return Vec::new();

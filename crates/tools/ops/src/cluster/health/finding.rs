@@ -38,7 +38,7 @@ pub enum Area {
     Disks,
     /// The brokers' certificates.
     Certificates,
-    /// Pipes that fail.
+    /// The pipes (built-in connectors).
     Pipes,
     /// Consumer lag.
     Groups,
@@ -61,7 +61,8 @@ impl Area {
         matches!(self, Self::Cluster | Self::Disks | Self::Certificates | Self::Pipes)
     }
 
-    /// The object of the sentence "cannot check …".
+    /// Returns the phrase that names this area in the message "cannot check …", such as "the log
+    /// directories".
     pub(super) const fn subject(self) -> &'static str {
         match self {
             Self::Cluster => "the cluster",
@@ -90,7 +91,7 @@ pub struct Finding {
     pub remedy: String,
     /// The names of the partitions that the health problem affects.
     pub partitions: Vec<String>,
-    /// The part of the platform that has the problem.
+    /// The health check area, such as disks or consumer lag, that has the problem.
     pub area: Area,
 }
 

@@ -9,10 +9,11 @@ use serde::Serialize;
 use super::finding::{Finding, Level};
 use crate::text::{grouped_plural, human_seconds, plural, shell_arguments};
 
-/// A group whose lag grows is reported from this many seconds behind.
+/// The health check reports a group whose lag is growing once it is this many seconds behind.
 const GROWING_S_MIN: i64 = 30;
 
-/// Any other group is reported from this many seconds behind.
+/// The health check reports a group whose lag is not known to be growing once it is this many
+/// seconds behind.
 const BEHIND_S_MIN: i64 = 60;
 
 /// A group without members counts as running for this many seconds after a commit.
@@ -134,7 +135,8 @@ fn names(groups: &[&GroupBacklog]) -> String {
     format!("{}{}", names.join(", "), if groups.len() > NAMED_MAX { ", …" } else { "" })
 }
 
-/// Any client can choose a group ID, and findings are printed to terminals.
+/// Replaces the control characters in `text`. Any client can choose a group ID, and health findings
+/// that contain it are printed to terminals.
 pub(super) fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

@@ -9,7 +9,8 @@ use super::finding::{Finding, Level};
 use crate::links::{first_problem, statuses};
 use crate::text::{human_seconds, shell_arguments};
 
-/// A link is reported from this lag, as in the alert `KeldMirrorBehind`.
+/// The mirroring lag at which the health check reports a cluster link. The alert `KeldMirrorBehind`
+/// uses the same threshold.
 const BEHIND_MIN: Duration = Duration::from_secs(300);
 
 /// Reports at most one finding for each link.

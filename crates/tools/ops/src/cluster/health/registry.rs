@@ -1,4 +1,4 @@
-//! The health check of the Schema Registry, which works exactly if its topic does.
+//! The health check of the Schema Registry. The registry is available if and only if its topic is.
 
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_types::TopicName;
@@ -9,7 +9,8 @@ use crate::cluster::snapshot::ClusterSnapshot;
 /// The topic in which Keld's and Confluent's registries store schemas.
 const TOPIC: &str = "_schemas";
 
-/// Finds nothing if no schema was ever registered.
+/// Checks the health of the Schema Registry's topic. Reports nothing if no schema was ever
+/// registered.
 pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let topic = snapshot.topics.get(&TopicName::new(TOPIC));
     let Some(partition) = topic.and_then(|topic| topic.partitions.first()) else {

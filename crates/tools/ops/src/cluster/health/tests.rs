@@ -304,7 +304,8 @@ fn leaders_that_are_not_preferred_are_only_a_note() {
     assert_eq!(found[0].0, Level::Note);
 }
 
-/// `keld-cli` checks that the findings in this file fit a terminal.
+/// Compares the findings with `three_findings.json`. A test in `keld-cli` uses the same file to
+/// check that they fit a terminal.
 #[test]
 fn a_cluster_with_three_problems_has_the_findings_on_file() {
     let mut symptoms = symptoms(vec![

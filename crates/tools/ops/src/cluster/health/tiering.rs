@@ -42,7 +42,8 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
     findings
 }
 
-/// The reports of one kind of fault.
+/// All reported tiered storage faults of one kind: the oldest one, and the affected brokers and
+/// partitions.
 struct FaultGroup<'a> {
     oldest: &'a TieringFault,
     brokers: BTreeSet<BrokerId>,
@@ -83,7 +84,8 @@ fn faults(statuses: &[(BrokerId, TieringStatus)], now_ms: i64) -> Vec<Finding> {
     groups.into_values().map(finding).collect()
 }
 
-/// A fault is critical if some records cannot be read until an operator acts.
+/// Returns the severity and the summary text for a kind of tiered storage fault. A fault is
+/// critical if some records cannot be read until an operator acts.
 fn headline(kind: FaultKind) -> (Level, &'static str) {
     match kind {
         FaultKind::Unreachable => (Level::Warning, "the object store is unavailable"),
@@ -108,7 +110,8 @@ fn headline(kind: FaultKind) -> (Level, &'static str) {
     }
 }
 
-/// Sums up the partitions' leaders. `None` if no topic is tiered.
+/// Builds a summary of tiered storage (partition count, sizes and upload lag) from the status of
+/// the partition leaders. `None` if no topic is tiered.
 fn summary(statuses: &[(BrokerId, TieringStatus)]) -> Option<Finding> {
     let stores: Vec<&StoreStatus> = statuses.iter().flat_map(|(_, it)| &it.store).collect();
     let replicas = statuses.iter().flat_map(|(_, status)| &status.partitions);

@@ -14,7 +14,8 @@ use super::{dead_letters, pipes};
 use crate::cluster::snapshot::ClusterSnapshot;
 use crate::groups::{self, is_progress_group, pipe_of};
 
-/// Returns the findings, and the lag unless it could not be measured.
+/// Checks the pipes, their dead letters and consumer lag. Returns the findings, and an overview of
+/// the lag if it could be measured.
 pub(super) async fn check(
     admin: &Admin,
     snapshot: &ClusterSnapshot,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::draft::Draft;
-use super::gauge::Band;
+use super::load_gauge::Band;
 use super::reason::{Cause, Extremes, Goal, HotPartition, Obstacle};
 use super::repair::repair;
 use super::transfers::{self, Pair, Transfer};
@@ -24,8 +24,9 @@ const STEPS: [(Goal, TransferFn); 6] = [
     (Goal::Replicas, transfers::replica_counts),
 ];
 
-/// The maximum number of passes over all steps. A later goal rarely opens a move for an earlier
-/// one, so two or three are usual. The next plan continues where this bound stops one.
+/// The maximum number of passes that the planner makes over all balancing steps. Two or three are
+/// usual, because a later goal rarely enables a new move for an earlier goal. If planning stops at
+/// this limit, the next plan does the rest.
 const PASSES_MAX: usize = 32;
 
 /// The maximum number of hot partitions that a plan lists.
@@ -34,7 +35,8 @@ const HOT_MAX: usize = 20;
 /// The result of planning a rebalance.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cluster) struct Rebalance {
-    /// Leader changes first, then copies in the order of their goals.
+    /// The planned moves: leader changes first, then replica moves, ordered by the priority of the
+    /// balancing goal that they serve.
     pub(in crate::cluster) moves: Vec<Move>,
     pub(in crate::cluster) obstacles: Vec<Obstacle>,
     pub(in crate::cluster) hot: Vec<HotPartition>,
@@ -66,8 +68,8 @@ pub(in crate::cluster) fn rebalance(layout: &Layout, policy: &Policy) -> Rebalan
     Rebalance { moves: draft.into_moves(), obstacles, hot }
 }
 
-/// Applies `transfer` to the two brokers that are furthest apart, until it helps no pair. Returns
-/// whether anything moved.
+/// Evens out the load for `goal` by applying `transfer` to pairs of brokers, the most uneven pair
+/// first, until no pair improves. Returns whether anything moved.
 fn even_out(draft: &mut Draft<'_>, goal: Goal, transfer: TransferFn, band: &mut Band) -> bool {
     let mut exhausted: BTreeSet<(usize, usize)> = BTreeSet::new();
     let mut has_changed = false;
@@ -99,7 +101,8 @@ fn even_out(draft: &mut Draft<'_>, goal: Goal, transfer: TransferFn, band: &mut 
     }
 }
 
-/// Finds the partitions that alone put a broker beyond its tolerated traffic, and pins them.
+/// Finds each partition whose traffic alone exceeds what one broker should carry, tolerance
+/// included. Pins those partitions, so that balancing does not move them.
 fn pin_hot_partitions(draft: &mut Draft<'_>) -> Vec<HotPartition> {
     let [member, _, ..] = draft.members[..] else { return Vec::new() };
     let limit = draft.traffic.targets[member] + draft.traffic.width(member, Band::Wide);

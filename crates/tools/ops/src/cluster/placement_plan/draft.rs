@@ -1,11 +1,12 @@
-//! The planner's working copy of a layout. Brokers and partitions are indexes, and the loads follow
-//! every change, so that a step costs no more than a few set operations.
+//! The planner's working copy of the cluster's replica layout. Brokers and partitions are
+//! identified by index, and broker loads are updated with every change, so a planning step costs
+//! only a few set operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_types::{BrokerId, TopicPartition};
 
-use super::gauge::Gauge;
+use super::load_gauge::Gauge;
 use super::reason::{Goal, Reason};
 use super::{Assignment, Layout, Move, Policy};
 
@@ -20,7 +21,8 @@ pub(super) struct DraftPartition<'a> {
     pub(super) replicas: Vec<usize>,
     pub(super) bytes: f64,
     pub(super) traffic: f64,
-    /// Whether only a repair may change the partition.
+    /// Whether the partition must not be moved merely to even out load. It may still move to leave
+    /// a dead or drained broker, or to restore rack diversity.
     pub(super) is_pinned: bool,
     reasons: Vec<Reason>,
 }
@@ -40,12 +42,12 @@ pub(super) struct DraftBroker {
     pub(super) led: BTreeSet<usize>,
 }
 
-/// A layout that is being changed.
+/// The planner's working copy of the cluster's replica layout, with each broker's load.
 #[derive(Debug)]
 pub(super) struct Draft<'a> {
     pub(super) partitions: Vec<DraftPartition<'a>>,
     pub(super) brokers: Vec<DraftBroker>,
-    /// The brokers that give and take load.
+    /// The indexes of the brokers that take part in balancing, by giving up or receiving load.
     pub(super) members: Vec<usize>,
     pub(super) disk: Gauge,
     pub(super) leaders: Gauge,
@@ -119,7 +121,8 @@ impl<'a> Draft<'a> {
         self.partitions.push(partition);
     }
 
-    /// Divides the members' load among them. Larger volumes get more bytes.
+    /// Sets each balanced broker's target load to an even share of the total. If the brokers' disk
+    /// capacities differ, their disk targets are proportional to capacity instead.
     pub(super) fn set_targets(&mut self) {
         let capacity = |broker: usize| self.brokers[broker].capacity.unwrap_or(0.0);
         let capacities = || self.members.iter().map(|broker| capacity(*broker));
@@ -140,14 +143,15 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The members, from the lowest surplus to the highest.
+    /// Returns the brokers that take part in balancing, sorted by how far their load for `goal` is
+    /// above its target, lowest first.
     pub(super) fn ranking(&self, goal: Goal) -> Vec<usize> {
         let (gauge, mut members) = (self.gauge(goal), self.members.clone());
         members.sort_by(|a, b| gauge.surplus(*a).total_cmp(&gauge.surplus(*b)));
         members
     }
 
-    /// The mean size of the members' replicas, in bytes.
+    /// The mean size in bytes of the replicas on the brokers that take part in balancing.
     pub(super) fn mean_replica(&self) -> f64 {
         let total = |gauge: &Gauge| self.members.iter().map(|it| gauge.loads[*it]).sum::<f64>();
         total(&self.disk) / total(&self.replicas).max(1.0)
@@ -159,7 +163,8 @@ impl<'a> Draft<'a> {
         replicas.iter().any(|broker| *broker != except && self.brokers[*broker].rack == rack)
     }
 
-    /// Whether `partition` has at least as many racks after its replica moves.
+    /// Whether `partition` would span at least as many racks after its replica moves from broker
+    /// `from` to broker `to`.
     pub(super) fn keeps_racks(&self, partition: usize, from: usize, to: usize) -> bool {
         !self.uses_rack(partition, from, self.brokers[to].rack)
             || self.uses_rack(partition, from, self.brokers[from].rack)
@@ -171,7 +176,8 @@ impl<'a> Draft<'a> {
         !partition.replicas.contains(&to) && partition.bytes <= self.brokers[to].room
     }
 
-    /// The reason for shifting `amount` of `goal`'s quantity, with the gap as it is now.
+    /// Builds the explanation for moving `amount` of load from broker `from` to broker `to`: their
+    /// load difference for `goal` before and after. Call it before the move is applied.
     pub(super) fn gap_reason(&self, goal: Goal, from: usize, to: usize, amount: f64) -> Reason {
         let gap = self.gauge(goal).gap(from, to);
         Reason::Gap {

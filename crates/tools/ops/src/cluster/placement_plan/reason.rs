@@ -58,7 +58,8 @@ pub(in crate::cluster) enum Reason {
     },
     Dead(BrokerId),
     Drained(BrokerId),
-    /// The move changes the difference between two brokers, in the unit of `goal`.
+    /// The move reduces the load difference between the brokers `from` and `to`. `before` and
+    /// `after` are that difference, in the unit of `goal`.
     Gap {
         goal: Goal,
         from: BrokerId,
@@ -66,7 +67,8 @@ pub(in crate::cluster) enum Reason {
         before: u64,
         after: u64,
     },
-    /// The move is one link of a chain or an exchange between two brokers.
+    /// The move is one of several that together shift load from broker `from` to broker `to`,
+    /// either through other brokers or by swapping partitions.
     Exchange {
         goal: Goal,
         from: BrokerId,
@@ -80,8 +82,9 @@ pub(in crate::cluster) enum Reason {
 }
 
 impl Reason {
-    /// One reason for two consecutive replica moves of a goal that pass through a broker, and so
-    /// amount to one copy.
+    /// Combines the reasons for two replica moves, from broker A to B and from B to C, into one
+    /// reason for a move from A to C. Returns `None` unless they connect like that and serve the
+    /// same goal.
     pub(super) fn merged(self, next: Self) -> Option<Self> {
         let ends = |reason| match reason {
             Self::Gap { goal, from, to, .. } | Self::Exchange { goal, from, to } => {
@@ -157,18 +160,19 @@ impl fmt::Display for Reason {
     }
 }
 
-/// A goal that the plan cannot reach.
+/// A balancing goal that the rebalance plan cannot reach, with the cause and a remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Obstacle {
     /// The goal that is not reached.
     pub goal: Goal,
-    /// The state that remains, and its cause.
+    /// A description of the problem that the rebalance plan leaves unsolved, and of its cause.
     pub message: String,
     /// The change with which an operator can remove the obstacle.
     pub remedy: String,
 }
 
-/// The two brokers that are furthest apart, each with its load in the unit of the goal.
+/// The most and the least loaded broker for a balancing goal, each with its load in that goal's
+/// unit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extremes {
     pub(super) goal: Goal,
@@ -176,11 +180,11 @@ pub(super) struct Extremes {
     pub(super) lowest: (BrokerId, u64),
 }
 
-/// Why no move narrows the gap between two brokers.
+/// The reason why no partition move can reduce the load difference between two brokers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cause<'a> {
     Racks,
-    /// The partitions that could move are too large. This is the largest.
+    /// Every partition that could move is too large to reduce the imbalance. Holds the largest one.
     LargePartition(&'a TopicPartition),
     NoGain,
 }
@@ -212,7 +216,8 @@ impl Obstacle {
         Self { goal, message, remedy }
     }
 
-    /// Replicas that cannot leave a dead or drained broker.
+    /// Creates the obstacle which reports that the replicas of `partitions` cannot be moved off the
+    /// dead or drained `broker`.
     pub(super) fn stranded(goal: Goal, broker: BrokerId, partitions: &[&TopicPartition]) -> Self {
         let state = if goal == Goal::Drain { "drained" } else { "dead" };
         let example = partitions.first().map(|name| format!(", such as {name},"));

@@ -1,4 +1,5 @@
-//! The goals that protect data: replicas of dead and drained brokers, and rack diversity.
+//! Plans the moves that protect data: replacing the replicas on dead and drained brokers, and
+//! spreading replicas across racks.
 
 use std::collections::BTreeMap;
 

@@ -52,7 +52,10 @@ pub(in crate::cluster) fn resize(
     Ok(moves)
 }
 
-/// Appends the least loaded brokers that add a rack. The error is the highest possible factor.
+/// Returns a partition's replica list, extended to `factor` replicas. It prefers brokers in racks
+/// that the partition does not use yet, then the least loaded ones.
+///
+/// If there are too few eligible brokers, fails with the highest possible replication factor.
 fn grown(
     layout: &Layout,
     placed: &Assignment,
@@ -69,9 +72,12 @@ fn grown(
     Ok(replicas)
 }
 
-/// Removes replicas: those out of sync first, then those that cost no rack, followers before the
-/// leader, from the most loaded brokers. The error is the number of in-sync replicas, if the
-/// controller would wait for one that is not.
+/// Returns a partition's replica list, reduced to `factor` replicas. It prefers to remove, in this
+/// order: out-of-sync replicas, those that share their rack with another, those on brokers that are
+/// not eligible for new replicas, followers, and those on the most loaded brokers.
+///
+/// Fails with the number of in-sync replicas if there are fewer than `factor`, because the
+/// controller would then wait for an out-of-sync replica.
 fn shrunk(
     layout: &Layout,
     placed: &Assignment,

@@ -1,16 +1,17 @@
-//! The ways to shift load from one broker to another. Each lists its candidates once, and then
-//! moves as many as the two brokers need.
+//! Strategies that shift load from one broker to another. Each lists the partitions that could
+//! move, once, and then moves as many as it takes to even out the two brokers.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::draft::Draft;
-use super::gauge::{Band, Gauge};
+use super::load_gauge::{Band, Gauge};
 use super::reason::{Goal, Reason};
 
-/// A replica does nothing for disk use if it is smaller than the mean by this factor.
+/// A replica is not moved to balance disk use if it is smaller than the mean replica size divided
+/// by this factor.
 const NEGLIGIBLE: f64 = 100.0;
 
-/// A partition's index, after the amount that moving it would shift.
+/// A partition that could be moved: the load that moving it would shift, and its index.
 type Candidate = (f64, usize);
 
 /// An overloaded broker, and the one that is to take some of its load.
@@ -18,7 +19,8 @@ type Candidate = (f64, usize);
 pub(super) struct Pair {
     pub(super) from: usize,
     pub(super) to: usize,
-    /// Whether `from` began above its target and `to` below.
+    /// Whether, before any load was shifted, broker `from` was above its target load and broker
+    /// `to` was below its own.
     straddles: bool,
 }
 
@@ -27,8 +29,9 @@ impl Pair {
         Self { from, to, straddles: gauge.surplus(from) > 0.0 && gauge.surplus(to) < 0.0 }
     }
 
-    /// Whether to continue with these two brokers. Once one has reached its target, another broker
-    /// is the better partner, because load that passes through a broker is copied twice.
+    /// Whether more load should be shifted between these two brokers. Shifting stops once one of
+    /// them has reached its target load. Any more would have to be moved on to a third broker, and
+    /// so be copied twice.
     fn is_open(self, gauge: &Gauge) -> bool {
         gauge.is_uneven(self.from, self.to, Band::Narrow)
             && (!self.straddles || Self::new(gauge, self.from, self.to).straddles)
@@ -39,9 +42,10 @@ impl Pair {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Transfer {
     Done,
-    /// No candidate suits this destination.
+    /// None of the source broker's partitions can usefully move to this destination broker.
     Impossible,
-    /// No replica of the source may enter the destination's rack.
+    /// None of the source broker's replicas can move to the destination's rack without reducing
+    /// rack diversity.
     WrongRack,
 }
 
@@ -56,8 +60,9 @@ fn sorted(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates
 }
 
-/// Removes the candidate whose amount is closest to `wanted`, of the two around it that `fits`
-/// accepts.
+/// Removes and returns the candidate whose load is closest to `wanted`. `candidates` is sorted by
+/// load. Only the nearest one below and the nearest one above are considered, and only if `fits`
+/// accepts them.
 fn take_nearest(
     candidates: &mut Vec<Candidate>,
     wanted: f64,
@@ -133,8 +138,8 @@ pub(super) fn leaders(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     Transfer::of(is_done)
 }
 
-/// Shifts one leadership between two brokers that share no suitable partition, through others that
-/// each take one and give one.
+/// Shifts one leadership from broker `from` to broker `to` when no partition can do so directly. It
+/// uses a chain of other brokers, each of which gains one leadership and gives up another.
 pub(super) fn leader_chain(draft: &mut Draft<'_>, Pair { from, to, .. }: Pair) -> Transfer {
     if !draft.leaders.gains(from, to, 1.0) {
         return Transfer::Impossible;
@@ -163,7 +168,8 @@ pub(super) fn leader_chain(draft: &mut Draft<'_>, Pair { from, to, .. }: Pair) -
     Transfer::of(broker == from)
 }
 
-/// Copies leader replicas to a broker that cannot get enough leaders by reordering.
+/// Moves leader replicas, with their data, to a broker that cannot get enough leaders just by
+/// changing preferred leaders.
 pub(super) fn leader_copies(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     // A leader is worth the same share of a broker's disk as it is of the broker's leaders.
     let worth = draft.disk.targets[pair.to] / draft.leaders.targets[pair.to].max(1.0);
@@ -180,8 +186,11 @@ pub(super) fn replica_counts(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     })
 }
 
-/// Copies the smallest replicas for a goal that counts. A copy may cost up to `worth` bytes, and
-/// must not harm disk use. `suits` gets whether the replica leads, and its traffic.
+/// Moves the smallest replicas between a pair of brokers, to even out a count (of leaders or of
+/// replicas, according to `goal`).
+///
+/// A moved replica may be at most `worth` bytes, and must not make disk use less even. `suits`
+/// selects the replicas, given whether the replica is the leader and the partition's traffic.
 fn cheap_copies(
     draft: &mut Draft<'_>,
     pair: Pair,
@@ -212,8 +221,9 @@ fn cheap_copies(
     Transfer::of(is_done)
 }
 
-/// Reorders replicas to even out traffic. If the leader counts would suffer, the destination gives
-/// back its quietest partition.
+/// Evens out traffic between two brokers by changing preferred leaders. If that would make their
+/// leader counts uneven, the destination hands the leadership of its quietest partition back in
+/// exchange.
 pub(super) fn traffic(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     let Pair { from, to, .. } = pair;
     let mut busy = movable_leaders(draft, from, to);

@@ -23,8 +23,8 @@ const HOT_TIMES: i64 = 4;
 /// commit.
 const PENDING_MS_MIN: i64 = 5_000;
 
-/// A transaction that was not watched is reported only if it has been idle for this many
-/// milliseconds.
+/// If the diagnosis has only one sample of the group, it reports an open transaction only if that
+/// transaction is hanging or has been idle for this many milliseconds.
 const IDLE_MS_MIN: i64 = 3_000;
 
 /// A group counts as slow only if a record has waited for this many milliseconds. The lag of a
@@ -94,7 +94,8 @@ fn no_members(symptoms: &Symptoms) -> Option<Finding> {
     })
 }
 
-/// Explains the lag of partitions without a committed offset, where the consumer may be anywhere.
+/// Reports the lag of partitions that have no committed offset, so that the consumer's real
+/// position is unknown. Skips the partitions in `explained`.
 fn uncommitted(symptoms: &Symptoms, explained: &BTreeSet<TopicPartition>) -> Option<Finding> {
     let partitions = symptoms.now.partitions.iter().filter(|(partition, offsets)| {
         offsets.committed.is_none()
@@ -181,7 +182,8 @@ fn held(symptoms: &Symptoms) -> Vec<Finding> {
     held.values().filter_map(|partitions| by_transaction(symptoms, partitions)).collect()
 }
 
-/// Describes a transaction by the first of the partitions in which it blocks consumers.
+/// Builds the finding for one open transaction that blocks consumers in the partitions `held`. It
+/// describes the first partition and counts the others.
 fn by_transaction(
     symptoms: &Symptoms,
     held: &[(&TopicPartition, &OpenTransaction)],

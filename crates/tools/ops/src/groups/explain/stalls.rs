@@ -17,15 +17,17 @@ use crate::text::plural;
 /// An unread record is overdue after this many milliseconds. Consumers commit every 5 s by default.
 const OVERDUE_MS: i64 = 6_000;
 
-/// One member's activity between the two samples.
+/// The activity of one consumer group member between two samples of the group's offsets.
 #[derive(Debug, Default)]
 struct Activity<'a> {
-    /// The partitions that have an overdue record and no new commit.
+    /// The member's partitions that have no new commit, although a record has been unread for
+    /// longer than `OVERDUE_MS`.
     stalled: Vec<&'a TopicPartition>,
     has_committed: bool,
-    /// Whether a partition with a new commit still has records from before the first sample.
+    /// Whether one of the member's partitions has a new commit, but still has unread records that
+    /// were written before the first sample.
     has_backlog: bool,
-    /// Whether it consumed a record that was written after the first sample.
+    /// Whether the group member has consumed a record that was written after the first sample.
     has_read_new: bool,
 }
 

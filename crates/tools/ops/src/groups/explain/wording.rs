@@ -1,4 +1,4 @@
-//! Text that the findings about a group have in common.
+//! Message fragments that several findings about a consumer group share.
 
 use keld_client::GroupMember;
 

@@ -11,13 +11,14 @@ use keld_wire::messages::metadata_request::MetadataRequestTopic;
 
 use crate::command_error::Failure;
 
-/// How long the brokers may disagree.
+/// How long to wait for all brokers to report the same ID for a topic.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout of one Metadata request. A broker that exceeds it is left out.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The interval at which the brokers are asked again.
+/// The interval between Metadata requests while waiting for all brokers to report the same topic
+/// ID.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the id of the topic `name`, or `None` if it does not exist, once all brokers that respond

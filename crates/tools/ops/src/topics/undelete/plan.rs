@@ -9,14 +9,17 @@ use keld_types::BrokerId;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Source {
     pub(super) broker: BrokerId,
-    /// The replica's offsets. All zero if no broker keeps the partition.
+    /// The offsets of the replica that the broker kept after the topic was deleted. All zero if no
+    /// broker kept the partition.
     pub(super) kept: KeptReplica,
     /// Whether the replica has every committed record.
     pub(super) is_complete: bool,
 }
 
-/// Picks the last leader of partition `index`, else another complete replica, else the longest one.
-/// `None` if `records` is empty.
+/// Picks the replica from which partition `index` of a deleted topic is restored: the last leader,
+/// else another complete replica, else the longest one.
+///
+/// `records` holds what each broker has kept of the topic. Returns `None` if it is empty.
 pub(super) fn source(
     records: &BTreeMap<BrokerId, DeletedTopic>,
     index: i32,
@@ -38,8 +41,9 @@ pub(super) fn source(
     complete.or_else(longest).or_else(empty)
 }
 
-/// Assigns the replicas of each partition: its source first, then its former brokers. If `live` is
-/// given, only those brokers are used, and they replace the former ones that are gone.
+/// Builds the replica list of each partition to undelete: first the broker whose replica it is
+/// restored from, then the brokers that held it before. If `live` is given, only live brokers are
+/// used, and other live brokers replace those that are gone.
 pub(super) fn assignments(
     partitions: &[DeletedPartition],
     sources: &[Source],

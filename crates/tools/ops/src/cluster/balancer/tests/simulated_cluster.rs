@@ -33,7 +33,7 @@ pub(super) struct Log {
     pub(super) bytes: u64,
     /// The mean traffic, in bytes per second.
     pub(super) rate: u64,
-    /// At this size, retention deletes a segment of 1 GiB.
+    /// The log size in bytes at which simulated retention deletes a 1 GiB segment.
     pub(super) bytes_max: Option<u64>,
     /// The bytes that the new replicas still lack.
     behind: u64,
@@ -44,14 +44,14 @@ pub(super) struct SimulatedCluster {
     pub(super) view: ClusterView,
     pub(super) logs: BTreeMap<TopicPartition, Log>,
     pub(super) balancer: Balancer,
-    /// Every move that the balancer has started.
+    /// Every partition move that the balancer has started.
     pub(super) started: Vec<PlannedChange>,
     pub(super) abandoned: Vec<&'static str>,
-    /// Every state message so far.
+    /// Every status message that the balancer has reported so far.
     pub(super) messages: BTreeSet<String>,
     /// The producers' latency in milliseconds, given the copy rate.
     pub(super) latency: fn(u64) -> f64,
-    /// Whether new replicas copy nothing.
+    /// Whether replication is stalled, so that new replicas make no progress.
     pub(super) is_stalled: bool,
     histogram: LatencyHistogram,
     now: Duration,
@@ -101,7 +101,8 @@ impl SimulatedCluster {
         cluster
     }
 
-    /// Gives a partition its replicas at once.
+    /// Sets the replicas of partition `index` immediately, without a reassignment. The first one is
+    /// the leader.
     pub(super) fn place(&mut self, index: i32, replicas: &[i32]) {
         let (leader, replicas) = (Some(BrokerId::new(replicas[0])), ids(replicas));
         let view =

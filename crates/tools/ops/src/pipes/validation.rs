@@ -34,7 +34,7 @@ pub struct NewPipe {
 pub struct FieldError {
     /// The setting at fault, or `pipe` for the name. `None` if no single setting is.
     pub setting: Option<String>,
-    /// The cause and its correction.
+    /// A message that says what is wrong with the pipe and how to fix it.
     pub message: String,
 }
 
@@ -59,8 +59,8 @@ pub async fn validate(admin: &Admin, mut pipe: NewPipe) -> Result<Vec<FieldError
     Ok(errors)
 }
 
-/// Replaces each redacted value in `pipe` with the secret of the pipe that it replaces. Fails if
-/// the secret would then go to another server.
+/// Replaces each redacted setting of an edited `pipe` with the secret stored in its existing
+/// definition. Fails if the edit would send that secret to a different server.
 pub async fn keep_secrets(admin: &Admin, pipe: &mut NewPipe) -> Result<(), Failure> {
     if !pipe.settings.values().any(|value| value.contains(HIDDEN)) {
         return Ok(());
@@ -98,7 +98,8 @@ pub fn redact_pair(pair: &str) -> String {
     format!("{key}={}", KINDS.redact(key.trim(), value))
 }
 
-/// The parser stops at the first error, so each faulty setting is put aside to find the next.
+/// Returns the errors in a pipe's `settings`, at most one per setting. The parser stops at the
+/// first error, so each invalid setting is removed or replaced and the parse is repeated.
 fn field_errors(name: &str, settings: &Settings) -> Vec<FieldError> {
     let (mut name, mut settings) = (name, settings.clone());
     let mut errors: Vec<FieldError> = Vec::new();

@@ -1,11 +1,14 @@
 //! One balanced quantity, such as disk use: each broker's load, target and tolerated deviation.
 
-/// The deviation from the target at which a broker counts as uneven.
+/// The width of the tolerance band: how far a broker's load may deviate from its target before it
+/// counts as uneven.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Band {
-    /// The full tolerance, beyond which a goal becomes active.
+    /// The full tolerated deviation. Balancing starts only when a broker's load is outside this
+    /// band.
     Wide,
-    /// Half the tolerance, which an active goal aims for. The difference prevents oscillation.
+    /// Half the tolerated deviation. Once balancing has started, it continues until the brokers are
+    /// within this band, so that a small change in load does not start it again.
     Narrow,
 }
 
@@ -15,9 +18,10 @@ pub(super) enum Band {
 pub(super) struct Gauge {
     pub(super) loads: Vec<f64>,
     pub(super) targets: Vec<f64>,
-    /// The tolerated deviation, as a fraction of the target.
+    /// How far a broker's load may deviate from its target load, as a fraction of that target.
     tolerance: f64,
-    /// The deviation that is always tolerated.
+    /// The absolute deviation from a broker's target load that is always tolerated, however small
+    /// the target is.
     pub(super) floor: f64,
 }
 
@@ -26,7 +30,8 @@ impl Gauge {
         Self { loads: vec![0.0; brokers], targets: vec![0.0; brokers], tolerance, floor }
     }
 
-    /// Divides the load of `members` among them in proportion to `weight`.
+    /// Sets the target load of each broker in `members` to a share of their total load, in
+    /// proportion to `weight`.
     pub(super) fn set_targets(&mut self, members: &[usize], weight: impl Fn(usize) -> f64) {
         let total: f64 = members.iter().map(|broker| self.loads[*broker]).sum();
         let weights: f64 = members.iter().map(|broker| weight(*broker)).sum();
@@ -61,21 +66,28 @@ impl Gauge {
         }
     }
 
-    /// Whether one of the two brokers is outside its band, and the other is far enough away to
-    /// help.
+    /// Whether load should move from broker `from` to broker `to`. That requires `from` to be above
+    /// its tolerance band or `to` to be below its own, and the gap between them to be wider than
+    /// either band.
     pub(super) fn is_uneven(&self, from: usize, to: usize, band: Band) -> bool {
         let (above, below) = (self.width(from, band), self.width(to, band));
         (self.surplus(from) > above || -self.surplus(to) > below)
             && self.gap(from, to) > above.max(below)
     }
 
-    /// The amount that best evens out two brokers: all that `from` can spare and `to` lacks.
+    /// Returns the load to move from broker `from` to broker `to` that best evens them out: the
+    /// smaller of `from`'s surplus and `to`'s deficit. If either has none, returns half the gap
+    /// between them.
     pub(super) fn ideal(&self, from: usize, to: usize) -> f64 {
         let fits = self.surplus(from).min(-self.surplus(to));
         if fits > 0.0 { fits } else { self.gap(from, to) / 2.0 }
     }
 
-    /// The change in the sum of the squared deviations beyond the narrow band.
+    /// Returns how the imbalance would change if `amount` of load moved from broker `from` to
+    /// broker `to`. A negative result is an improvement.
+    ///
+    /// The imbalance is the sum of the squares of how far each broker is outside its narrow
+    /// tolerance band.
     fn change(&self, from: usize, to: usize, amount: f64) -> f64 {
         let excess = |broker: usize, by: f64| {
             let deviation = (self.loads[broker] + by - self.targets[broker]).abs();
@@ -84,13 +96,16 @@ impl Gauge {
         (excess(from, -amount) + excess(to, amount)) - (excess(from, 0.0) + excess(to, 0.0))
     }
 
-    /// Whether shifting `amount` helps, and narrows the gap by more than `amount`. The gap becomes
-    /// `|gap - 2 * amount|`, so the gain exceeds the cost below two thirds of the gap.
+    /// Whether moving `amount` of load from broker `from` to broker `to` is worthwhile: it must
+    /// reduce the imbalance, and narrow the gap between the two by more than `amount`.
+    ///
+    /// The new gap is `|gap - 2 * amount|`, so `amount` must be less than two thirds of the gap.
     pub(super) fn gains(&self, from: usize, to: usize, amount: f64) -> bool {
         amount > 0.0 && amount * 1.5 < self.gap(from, to) && self.change(from, to, amount) < 0.0
     }
 
-    /// Whether shifting `amount` for another goal leaves this one no worse.
+    /// Whether moving `amount` of this gauge's load from broker `from` to broker `to` does not
+    /// increase its imbalance. It checks a move that is made for a different balancing goal.
     pub(super) fn allows(&self, from: usize, to: usize, amount: f64) -> bool {
         self.change(from, to, amount) <= 0.0
     }
