@@ -22,7 +22,7 @@ use crate::server_process::now;
 /// Topics that are created with one request.
 const TOPICS_PER_REQUEST: u32 = 500;
 
-/// Topics that have records, and that groups read.
+/// The number of test topics that are given records and are read by consumer groups.
 const READ: u32 = 200;
 
 /// The number of loads per page. The slowest is reported.
@@ -30,11 +30,12 @@ const LOADS_PER_PAGE: usize = 3;
 
 const TIMEOUT: Duration = Duration::from_mins(3);
 
-/// A page's name, the calls it needs to be usable, and the calls it makes afterwards.
+/// A web console page: its name, the API calls that must complete before it is usable, and the API
+/// calls that it makes afterwards.
 type Page = (&'static str, &'static [&'static str], &'static [&'static str]);
 
-/// Every page that grows with the cluster. `{topics}` and `{groups}` expand to the names on the
-/// first result page.
+/// The web console pages whose content grows with the cluster, with the API calls that each makes.
+/// In a call, `{topics}` and `{groups}` expand to the names that the preceding list call returned.
 const PAGES: [Page; 9] = [
     ("overview", &["health"], &["usage?over=0&sort=-records&limit=6"]),
     (
@@ -67,7 +68,8 @@ pub(crate) struct Arguments {
     filled: bool,
 }
 
-/// Populates a node, loads every page and prints the results.
+/// Runs the web console benchmark: fills the node with test data unless it is already filled, loads
+/// every console page and prints the results.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     if !arguments.filled {
         fill(arguments)?;
@@ -106,7 +108,8 @@ pub(crate) struct BrowserSession {
     address: SocketAddr,
     connection: Connection,
     token: String,
-    /// The names from the latest listings, substituted into later calls.
+    /// The names, such as topics and groups, that the latest list calls returned. They replace
+    /// placeholders in the paths of later API calls.
     names: BTreeMap<&'static str, String>,
 }
 

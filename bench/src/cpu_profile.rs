@@ -32,12 +32,14 @@ pub(crate) const FILE: &str = "profile.jsonl";
 /// Samples per second per core. An odd number avoids lockstep with periodic work.
 const FREQUENCY: &str = "997";
 
-/// The warm-up time and the sampling time.
+/// How long a workload runs before CPU profiling starts. `SECONDS` is how long the profiler then
+/// samples.
 const WARMING: Duration = Duration::from_secs(2);
 const SECONDS: u64 = 8;
 
-/// The memory that a workload fills before retention frees it. Its first-touch faults would
-/// otherwise take half of a graph.
+/// The bytes of memory to pre-fault before profiling, which is what a workload fills before log
+/// retention frees any. Without pre-faulting, first-touch page faults would take up half of a flame
+/// graph.
 const MEMORY_BYTES: u64 = 5 << 30;
 
 /// Maximum size of a flame graph.
@@ -68,7 +70,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Where the graphs go.
+    /// The directory to which the flame graphs are written.
     pub(crate) fn out(&self) -> &Path {
         &self.out
     }
@@ -271,7 +273,8 @@ fn draw(load: &Load, folded: &str, path: &Path) -> anyhow::Result<()> {
     bail!("{} is larger than {SVG_BYTES_MAX} bytes", path.display())
 }
 
-/// The functions with the most self time, as percentages in descending order.
+/// Summarizes the `folded` stacks of a CPU profile as JSON: the functions with the most self time,
+/// each with its percentage, in descending order.
 fn figures(load: &Load, folded: &str, session: &str) -> serde_json::Value {
     let mut own: BTreeMap<&str, u64> = BTreeMap::new();
     let mut all = 0;
@@ -291,7 +294,8 @@ fn figures(load: &Load, folded: &str, session: &str) -> serde_json::Value {
            "seconds": (all as f64 / 1e7).round() / 1e2, "functions": functions})
 }
 
-/// Parses a folded line into its stack and CPU time.
+/// Parses one line of folded stacks (the input format of flame graphs) into its call stack and CPU
+/// time.
 fn stack_of(line: &str) -> Option<(&str, u64)> {
     let (stack, count) = line.rsplit_once(' ')?;
     Some((stack, count.parse().ok()?))

@@ -1,5 +1,5 @@
-//! The least time that this machine needs for a request that is acknowledged after a disk write: one
-//! loopback round trip and one synchronous write to a preallocated file.
+//! Measures the lowest latency that any broker can reach on this machine if it acknowledges after a
+//! disk write. That is one loopback round trip plus one synchronous write to a preallocated file.
 
 use std::io::{IoSlice, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,14 +13,16 @@ use keld_env::{DIRECT_BLOCK_BYTES, Disk as _, OpenMode};
 use crate::metric::Metrics;
 use crate::server_process::now;
 
-/// The number of round trips and of small writes whose median is taken.
+/// The number of loopback round trips, and of small durable writes, that are timed to get the
+/// median latency of each.
 const SAMPLES: usize = 1_000;
 
 /// The size of a large write: the five batches of 64 KiB that an idempotent producer has in flight.
 const LARGE_BYTES: usize = 5 << 16;
 const LARGE_SAMPLES: usize = 100;
 
-/// Measures `round_trip_us`, `synced_write_us` and `synced_mb_s` on the volume of `dir`.
+/// Measures the machine's loopback round trip time (`round_trip_us`), and the latency
+/// (`synced_write_us`) and throughput (`synced_mb_s`) of durable writes to the volume of `dir`.
 pub(crate) fn measure(dir: &Path) -> anyhow::Result<Metrics> {
     let micros = |time: Duration| time.as_secs_f64() * 1e6;
     let large = synced_write(dir, LARGE_BYTES, LARGE_SAMPLES)?;
@@ -53,7 +55,8 @@ fn round_trip() -> anyhow::Result<Duration> {
     })
 }
 
-/// The median time of a durable write of `bytes` over blocks that the file already has.
+/// Measures the median time of a durable write of `bytes` bytes in `dir`, over `samples` writes.
+/// The writes overwrite existing blocks, so the file does not grow.
 fn synced_write(dir: &Path, bytes: usize, samples: usize) -> anyhow::Result<Duration> {
     let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
     temporary.write_all(&vec![0; bytes * samples])?;

@@ -47,11 +47,11 @@ use crate::external_programs::Tools;
 use crate::runner::Runner;
 use crate::scenario::{Plan, Scenario};
 
-/// The default number of rounds for full and quick runs.
+/// How often each benchmark case is repeated by default. `ROUNDS_QUICK` applies in quick mode.
 const ROUNDS: u32 = 5;
 const ROUNDS_QUICK: u32 = 1;
 
-/// The default soak duration for full and quick runs.
+/// The default duration of the soak test in minutes. `MINUTES_QUICK` applies in quick mode.
 const MINUTES: u32 = 30;
 const MINUTES_QUICK: u32 = 1;
 
@@ -256,7 +256,7 @@ fn list(plan: Plan, out: &Path, chosen: &[Scenario]) {
     println!("{:<16} {:>7}", "", runner::minutes(all));
 }
 
-/// A session's name: its UTC start time, to the second.
+/// Returns the name of this benchmark session, which is its UTC start time to the second.
 #[expect(clippy::disallowed_methods, reason = "results record the real date")]
 fn session() -> anyhow::Result<String> {
     Ok(jiff::Timestamp::now().round(jiff::Unit::Second)?.to_string())

@@ -65,7 +65,7 @@ impl Measurement {
         .to_string()
     }
 
-    /// Reads what [`Self::to_line`] wrote.
+    /// Parses a measurement from a JSON line that [`Self::to_line`] wrote.
     pub(crate) fn from_line(line: &str) -> anyhow::Result<Self> {
         let value: Value = serde_json::from_str(line).context("a line of raw results")?;
         let text = |key: &str| {

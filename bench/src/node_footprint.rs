@@ -22,7 +22,8 @@ const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 const SETTLE: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_secs(10);
 
-/// One system under measurement: how it is formatted and started.
+/// A broker under measurement: its name, and a function that builds the commands to format its
+/// storage and start it.
 struct Subject<'a> {
     name: &'a str,
     command: &'a dyn Fn(&[&str], Verb) -> Command,

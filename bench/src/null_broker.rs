@@ -206,7 +206,7 @@ fn frame(bytes: &[u8]) -> anyhow::Result<Option<usize>> {
     Ok(Some(length))
 }
 
-/// Reads numbers and strings of a request.
+/// A cursor that decodes the integers and strings of a Kafka request in order.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {

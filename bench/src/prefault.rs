@@ -109,7 +109,8 @@ fn in_small_blocks(text: &str) -> u64 {
     text.lines().map(of_zone).sum()
 }
 
-/// Allocates and writes at least `bytes` of memory.
+/// Returns an in-memory file into which at least `bytes` bytes have been written, so that its pages
+/// are resident.
 fn touched(bytes: u64) -> anyhow::Result<File> {
     let mut file = File::from(memfd_create("reserve", MemfdFlags::CLOEXEC)?);
     fill(&mut file, bytes, BLOCK)?;

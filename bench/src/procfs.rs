@@ -142,7 +142,7 @@ pub(crate) struct Machine {
     /// CPU steal: time taken by the hypervisor.
     pub(crate) steal: f64,
     pub(crate) all: f64,
-    /// The part of `busy` used by kernel threads, such as writeback.
+    /// The CPU time of kernel threads, such as writeback, in seconds. It is included in `busy`.
     pub(crate) kernel: f64,
 }
 

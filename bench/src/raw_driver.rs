@@ -254,7 +254,8 @@ impl Common {
         })
     }
 
-    /// Like `plan`, but requires a request or time limit.
+    /// Builds the settings of the load run like `plan`, but fails unless `--requests` or
+    /// `--seconds` limits the run.
     fn bounded_plan(&self) -> anyhow::Result<Plan> {
         if self.requests.is_none() && self.seconds.is_none() {
             bail!("--requests or --seconds is required");
@@ -435,7 +436,7 @@ impl CreateTopics {
     }
 }
 
-/// `prefix0`, `prefix1`, …
+/// Returns `count` numbered names that start with `prefix`: `prefix0`, `prefix1` and so on.
 pub(crate) fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|index| format!("{prefix}{index}")).collect()
 }

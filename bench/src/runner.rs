@@ -1,4 +1,5 @@
-//! Runs cases with the subjects in alternating order, retries invalid runs and stores every result.
+//! Runs benchmark cases, alternating the order of the systems under test between rounds. Retries
+//! invalid runs and stores every result.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -26,7 +27,8 @@ const ATTEMPTS_MAX: u32 = 3;
 /// The maximum number of attempts at a benchmark run that fails with an error.
 const FAILURES_MAX: u32 = 2;
 
-/// Further rounds are skipped once the projected time exceeds the budget by this factor.
+/// The factor by which the projected benchmark time may exceed the time budget before further
+/// rounds are skipped.
 const BUDGET_OVERRUN_MAX: f64 = 1.05;
 
 /// The amount of finished benchmark work, in estimated seconds, after which the time estimates are
@@ -43,8 +45,8 @@ pub(crate) struct Runner {
     fixed: Map<String, Value>,
     estimates: Estimates,
     began: Instant,
-    /// The estimated duration of all runs in seconds. `left` is the estimate for the runs that
-    /// remain.
+    /// The estimated total duration of all benchmark runs in seconds. The next field, `left`, is
+    /// the estimate for the runs that remain.
     planned: f64,
     left: f64,
 }

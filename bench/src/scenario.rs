@@ -146,8 +146,9 @@ pub(crate) const FLUSHED: [Comparison; 2] = [
     Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka },
 ];
 
-/// Builds a benchmark case that measures the systems in `comparisons`. With `ceiling`, the null
-/// broker runs first to show the client's own limit.
+/// Builds a benchmark case that measures the systems in `comparisons`. If `ceiling` is true, the
+/// case first runs against the null broker (a stub that discards records), to show the client's own
+/// limit.
 pub(crate) fn case(
     name: impl Into<String>,
     ceiling: bool,
@@ -197,8 +198,8 @@ impl Case {
         self
     }
 
-    /// Adds an absolute target for `metric`, which applies to the system `ours` of the case's first
-    /// comparison.
+    /// Adds a performance target that is an absolute `value` of `metric`, not a ratio. It applies
+    /// to the system being evaluated (`ours`) in the first pair that the case compares.
     pub(crate) fn limit(mut self, metric: &'static str, value: f64) -> Self {
         self.limits.push(Limit { metric, value });
         self

@@ -22,7 +22,8 @@ use crate::server_process::{now, pause};
 /// Partitions of every topic.
 pub(crate) const PARTITIONS: u32 = 4;
 
-/// The words per line, and the vocabulary size.
+/// The number of words in each generated input line of the word count benchmark. `VOCABULARY` is
+/// the number of distinct words.
 pub(crate) const WORDS: u64 = 8;
 const VOCABULARY: u64 = 10_000;
 
@@ -72,7 +73,8 @@ pub(crate) struct Arguments {
     dies: bool,
 }
 
-/// Signals when a quarter of the calls are done, which ends the JVM's warm-up, and when all are.
+/// Counts the calls of the stream topology's last operator. It signals after a quarter of the
+/// expected calls, which is the warm-up allowed for the JVM, and again after all of them.
 #[derive(Debug)]
 struct Counter {
     calls: AtomicU64,
@@ -90,7 +92,7 @@ impl Counter {
     }
 }
 
-/// Runs an application to completion and prints its results.
+/// Runs the `keld-streams` benchmark application to completion and prints its results.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let began = now();
     let (sender, notes) = mpsc::channel();

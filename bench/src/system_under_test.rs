@@ -1,4 +1,5 @@
-//! The subjects being compared: a program with a durability setting. Each is a table column.
+//! The systems that the benchmarks compare. Each is a server program with a durability setting, and
+//! gets one column in the result tables.
 
 /// A server program that the benchmarks run. One process serves all of its measured configurations
 /// (`Subject` values), because they differ only in topic configs.

@@ -207,8 +207,9 @@ impl Testbed {
         self.clean()
     }
 
-    /// Runs `client` and returns the metrics from its last JSON line, plus the server's resource
-    /// usage and the values from [`derive`].
+    /// Runs the load client process `client` against `subject`. Returns the metrics from the
+    /// client's last JSON line, plus the server's resource usage and the rates and CPU costs that
+    /// [`derive`] computes.
     pub(crate) fn measure(&mut self, subject: Subject, client: Command) -> anyhow::Result<Metrics> {
         let cluster = self.cluster(subject)?;
         let (before, children) = (cluster.cpu()?, Cpu::children()?);

@@ -1,5 +1,6 @@
-//! Has the linker keep one of all functions that are the same byte for byte, if it can: each crate, and
-//! each unit of it, brings its own copy of what generic code comes to.
+//! Enables identical code folding in release builds, if the linker supports it. Each crate and
+//! codegen unit has its own copy of instantiated generic code, and folding keeps only one of the
+//! byte-identical functions.
 
 use std::env;
 use std::process::Command;

@@ -196,7 +196,8 @@ impl Producer {
         }
     }
 
-    /// Serves delivery reports for up to `timeout_ms`.
+    /// Polls librdkafka for up to `timeout_ms`, which runs the delivery report callbacks of
+    /// completed records.
     pub fn poll(&self, timeout_ms: c_int) {
         // SAFETY: the handle is valid.
         unsafe { c::rd_kafka_poll(self.handle.0, timeout_ms) };
@@ -364,7 +365,8 @@ impl Consumer {
         }
     }
 
-    /// Waits for up to `most` messages and returns how many arrived.
+    /// Waits up to `timeout_ms` for at most `most` messages, passes each payload to `each`, and
+    /// returns how many arrived.
     fn take(&self, most: usize, timeout_ms: c_int, each: &mut impl FnMut(&[u8])) -> usize {
         let mut messages = [null_mut::<c::rd_kafka_message_t>(); BATCH];
         // SAFETY: the array has at least the length passed. Its first `count` entries are valid

@@ -192,7 +192,7 @@ fn properties(list: &[(&str, &str)]) -> Vec<(String, String)> {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Serves delivery reports on a thread until stopped.
+/// A background thread that polls a librdkafka producer for delivery reports until it is stopped.
 struct Poller {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,

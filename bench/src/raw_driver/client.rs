@@ -298,7 +298,8 @@ impl RequestError {
         Self { count: refused.count(), first }
     }
 
-    /// Returns an error if the response reported one for any topic.
+    /// Asserts that the response reported no errors. Otherwise fails with their count and the first
+    /// error code.
     pub(crate) fn none(self) -> anyhow::Result<()> {
         match self.count {
             0 => Ok(()),

@@ -206,7 +206,8 @@ impl<L: Load> Engine<'_, L> {
         }
     }
 
-    /// The number of in-flight requests, excluding those of background connections.
+    /// The number of in-flight requests, excluding those on connections that the workload marks as
+    /// background connections.
     fn planned_in_flight(&self) -> usize {
         let planned = |(index, _): &(usize, &Connection)| !self.load.is_background(*index);
         self.connections.iter().enumerate().filter(planned).map(|(_, one)| one.in_flight).sum()

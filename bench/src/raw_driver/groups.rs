@@ -178,7 +178,7 @@ struct ShareMember {
 type AcquiredRanges = Vec<(i32, i64, i64)>;
 
 impl ShareMember {
-    /// Joins the group and waits for an assignment.
+    /// Creates share group member number `number`, joins `group` and waits for an assignment.
     fn join(
         address: SocketAddr,
         group: &str,
@@ -214,7 +214,8 @@ impl ShareMember {
         }
     }
 
-    /// Accepts the `held` records and fetches more.
+    /// Sends a ShareFetch request that acknowledges the previously acquired records in `held` as
+    /// accepted, and acquires more.
     fn fetch(
         &mut self,
         session_epoch: i32,

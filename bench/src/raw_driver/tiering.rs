@@ -1,4 +1,4 @@
-//! The requests of the tiered storage scenario.
+//! The Kafka requests that the tiered storage benchmark sends.
 
 use std::time::Duration;
 

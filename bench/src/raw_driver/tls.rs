@@ -19,11 +19,12 @@ use serde_json::{Map, Value, json};
 use super::record_batch;
 use crate::server_process::now;
 
-/// The same batch shape as the raw driver uses in the `produce` scenario.
+/// The number of records per batch. It matches the batches of the `produce` benchmark without TLS.
 const RECORDS: usize = 63;
 const RECORD_BYTES: usize = 1024;
 
-/// Unacknowledged batches to queue. This exceeds the five in flight, so the next is always ready.
+/// The number of unacknowledged batches to keep queued in the producer. It exceeds the five that
+/// can be in flight, so the next batch is always ready to send.
 const QUEUED_BATCHES: usize = 16;
 
 /// `keld-bench raw protected`.

@@ -1,4 +1,5 @@
-//! Selects the runs that count for a case, and derives spreads, ratios and verdicts from them.
+//! Selects which runs of a benchmark case go into the report. From them it computes medians and
+//! ranges, ratios between systems, and whether the performance goals are met.
 
 use std::collections::BTreeMap;
 
@@ -85,8 +86,8 @@ pub(super) struct GoalResult {
 }
 
 impl GoalResult {
-    /// The goal's label: the metric's title, followed by the name of the system in `other` if that
-    /// is set.
+    /// The label of this performance goal in reports: the metric's title, followed by the name of
+    /// the system that the goal applies to (`other`), unless that is the default one.
     pub(super) fn title(&self) -> String {
         let other = self.other.map_or(String::new(), |other| format!(", {}", other.name()));
         format!("{}{other}", self.metric.title)

@@ -1,4 +1,5 @@
-//! The block of a CPU profile: a link to its flame graph, and the functions with the most self time.
+//! Renders the documentation section for one CPU profile: a link to its flame graph, and a table of
+//! the functions with the most self time.
 
 use serde_json::Value;
 

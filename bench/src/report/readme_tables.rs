@@ -1,4 +1,4 @@
-//! The two headline tables of the project's README.
+//! Generates the two summary tables of benchmark results in the project's README.
 //!
 //! No row may come from a run in which a broker was overloaded.
 

@@ -1,4 +1,5 @@
-//! The result table of one scenario, with its command and hardware.
+//! Renders the result table of one benchmark scenario, with a note on the command and the hardware
+//! that produced it.
 
 use std::collections::BTreeSet;
 

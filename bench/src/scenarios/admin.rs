@@ -1,4 +1,4 @@
-//! CreateTopics, Metadata and OffsetCommit requests.
+//! Benchmarks CreateTopics, Metadata and OffsetCommit requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Compaction.
+//! Benchmarks log compaction.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Compressed batches.
+//! Benchmarks producing with each compression codec.
 
 use super::produce_workloads::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};

@@ -1,6 +1,7 @@
-//! Ten ordinary workloads with `acks=all`, on Keld and Kafka with their default settings. Each run
-//! of Keld also measures the machine's floor, which bounds any broker that syncs before it
-//! acknowledges.
+//! Benchmarks ten ordinary `acks=all` workloads on Keld and Kafka with their default settings.
+//!
+//! Each run of Keld also measures the machine's network round trip and synchronous write times.
+//! They are a lower bound on the latency of any broker that syncs before it acknowledges.
 
 use super::admin::commit_offsets;
 use super::produce_workloads::{Java, Librdkafka, Raw};
@@ -106,7 +107,8 @@ fn latency_case(plan: Plan) -> Case {
     case.goal("p50_ms", 1.0).takes(seconds + 3).memory(64 << 20)
 }
 
-/// Builds a case whose runs of Keld first measure the machine's floor.
+/// Builds a benchmark case in which each run of Keld first measures the machine's lower bound on
+/// latency: a loopback round trip plus a durable write.
 fn with_floor(
     name: &str,
     metrics: &'static [&'static str],

@@ -1,4 +1,4 @@
-//! One producer and several tailing consumer groups.
+//! Benchmarks one producer with several consumer groups that read its records as they arrive.
 
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 

@@ -30,7 +30,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Starts the client with librdkafka's defaults and waits for its first ack.
+    /// Starts the fixed-rate producer process on `topic`, with librdkafka's defaults, and waits for
+    /// its first ack.
     pub(super) fn start(tools: &Tools, cluster: &Cluster, topic: &str) -> anyhow::Result<Self> {
         let times = tools.scratch.join("acknowledgements");
         let mut command = tools.client("acks", cluster.address(), topic);

@@ -1,4 +1,4 @@
-//! The overhead of idempotence.
+//! Benchmarks the overhead of the idempotent producer.
 
 use super::produce_workloads::{Java, Librdkafka, METRICS};
 use crate::metric::Metrics;

@@ -24,13 +24,15 @@ pub(crate) const SCENARIO: Scenario =
 
 const METRICS: &[&str] = &["scrape_ms", "kafka_scrape_ms"];
 
-/// Durability does not affect a scrape, and the setup is faster without fsync.
+/// The system under test: Keld without fsync. Durability does not affect a metrics scrape, and the
+/// setup is faster this way.
 const SUBJECT: Subject = Subject::KeldReplicated;
 
 const TOPICS: u64 = 20;
 const PARTITIONS: i32 = 3;
 
-/// The number of scrapes of each endpoint. The slowest is reported, and the first one counts.
+/// The number of times that each metrics endpoint is scraped. The slowest scrape is reported, and
+/// the first is not excluded as a warm-up.
 const SCRAPES: usize = 5;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -75,8 +77,9 @@ fn run(testbed: &mut Testbed, groups: u64) -> anyhow::Result<Metrics> {
     Ok(metrics)
 }
 
-/// Gives every group a position of its own in each partition of one topic, each in another batch,
-/// so that no read of a log serves two groups.
+/// Creates the topics and commits offsets for `groups` consumer groups, each on all partitions of
+/// one topic. Each group's offset is in a different record batch, so that a lag scrape cannot serve
+/// two groups with one log read.
 async fn fill(client: &Client, groups: u64) -> anyhow::Result<()> {
     let admin = Admin::new(client.clone());
     let topic = |number: u64| TopicName::new(format!("topic-{:02}", number % TOPICS));

@@ -1,4 +1,4 @@
-//! A thousand partitions.
+//! Benchmarks producing to topics with up to a thousand partitions.
 
 use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::metric::Metrics;

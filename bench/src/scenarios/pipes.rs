@@ -187,7 +187,8 @@ fn send_debug_events(
     Ok(told)
 }
 
-/// Runs `beside` while `senders` threads send low-priority events.
+/// Runs the closure `beside` while `senders` threads send low-priority events to the HTTP source at
+/// `at`. The events have the log level `level`, and each thread's requests are spaced `apart`.
 fn under_debug_load<T>(
     at: SocketAddr,
     senders: u32,
@@ -225,7 +226,8 @@ fn send_critical_event(connection: &mut Connection) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Measures the latency of critical events sent at a fixed rate.
+/// Sends high-priority (critical) events at a fixed rate to the HTTP source at `at` for `seconds`,
+/// and returns their latencies.
 fn times(at: SocketAddr, seconds: u64) -> anyhow::Result<Histogram<u64>> {
     let began = now();
     thread::scope(|scope| {

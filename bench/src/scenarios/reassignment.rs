@@ -96,7 +96,8 @@ fn add_and_move(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow
     Ok(figures)
 }
 
-/// Sets the throttles as `kafka-reassign-partitions` does.
+/// Sets the leader and follower replication throttles for the reassignment, as
+/// `kafka-reassign-partitions` does.
 fn throttle(cluster: &Cluster) -> anyhow::Result<()> {
     let rate = THROTTLE.to_string();
     let rates = [

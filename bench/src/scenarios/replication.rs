@@ -1,4 +1,4 @@
-//! Three nodes, three replicas, acks=all.
+//! Benchmarks producing with `acks=all` to a three-node cluster with replication factor 3.
 
 use super::produce_workloads::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};

@@ -44,14 +44,16 @@ const SCALING_METRICS: &[&str] = &[
 const SUBJECT: Subject = Subject::KeldReplicated;
 
 const TOPIC: &str = "busy";
-/// A topic that is filled beforehand, so that the moves take a while.
+/// The name of a topic that is filled with data beforehand, so that the balancer's partition
+/// reassignments take a while.
 const BALLAST: &str = "ballast";
 const PARTITIONS: i32 = 30;
 
 /// The producer's rate in records of 1 KiB per second.
 const RATE: u32 = 2_000;
 
-/// The defaults would wait five minutes, and ignore the few bytes of a benchmark.
+/// The broker options that enable the partition balancer for the benchmark. With its defaults, the
+/// balancer would wait five minutes and ignore an imbalance as small as the benchmark's.
 const OPTIONS: &str = "keld.balancer.mode=on keld.balancer.interval.ms=2000 keld.balancer.settle.ms=4000 keld.balancer.min.bytes=16777216";
 
 const TIMEOUT: Duration = Duration::from_secs(130);
@@ -110,9 +112,11 @@ impl StatusReader {
     }
 }
 
-/// The result of one change of the cluster's size.
+/// The measurements of one phase of the self-balancing benchmark, in which brokers are added or
+/// removed and the cluster rebalances.
 struct Phase {
-    /// The producer's p99 from the first move until the last of the first plan.
+    /// The producer's p99 latency in milliseconds while the partition reassignments of the
+    /// balancer's first plan were running.
     p99_ms: f64,
     seconds: f64,
     status: BalancerStatus,
@@ -135,13 +139,14 @@ impl Phase {
         Ok(Self { p99_ms, seconds, status })
     }
 
-    /// The disk use of the brokers with at least this ID.
+    /// The total disk use in bytes of the brokers whose ID is `first` or higher.
     fn bytes_from(&self, first: i32) -> f64 {
         let brokers = self.status.brokers.iter().filter(|load| load.broker >= first);
         brokers.map(|load| load.disk_bytes.unwrap_or(0) as f64).sum()
     }
 
-    /// The largest deviation from even disk use and leaders, in percent.
+    /// The cluster's imbalance in percent: the largest deviation of any broker from the mean, in
+    /// either disk use or leader count.
     fn uneven_percent(&self) -> f64 {
         let brokers = || self.status.brokers.iter().filter(|load| load.state == "up");
         let disks: Vec<f64> = brokers().map(|load| load.disk_bytes.unwrap_or(0) as f64).collect();

@@ -1,4 +1,4 @@
-//! Small records and single-record requests.
+//! Benchmarks small records and requests that hold a single record.
 
 use super::produce_workloads::{Librdkafka, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};

@@ -1,4 +1,4 @@
-//! A soak test at half the maximum rate.
+//! A soak test: a long-running benchmark at half of the broker's maximum throughput.
 
 use std::time::Duration;
 

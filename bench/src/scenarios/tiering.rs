@@ -40,10 +40,12 @@ const GIB: u64 = 1 << 30;
 const TEN_GB: u64 = 10_000_000_000;
 const TOPIC: &str = "history";
 
-/// The store's time to the first byte in the case of a distant store.
+/// The time to first byte that the mock object store adds in the benchmark case that simulates a
+/// distant store.
 const LATENCY: Duration = Duration::from_millis(50);
 
-/// The rate of the uploads, and again of the cold read, beside the producer, in MiB per second.
+/// The rate in MiB/s of the background load that runs while a producer is measured. The load is
+/// first segment uploads, and then a read from the object store.
 const BACKGROUND_RATE: u64 = 100;
 
 type Run = fn(&Testbed, Subject) -> anyhow::Result<Metrics>;
@@ -216,8 +218,8 @@ fn undelete(testbed: &Testbed, _: Subject) -> anyhow::Result<Metrics> {
     Ok(metrics)
 }
 
-/// Uploading 100,000 segments would take minutes, so their metadata records are written directly.
-/// Each segment has one of the topic's offsets.
+/// Benchmarks a tiered topic with 100,000 remote segments of one offset each. Uploading them would
+/// take minutes, so only their metadata records are written.
 fn many_segments(testbed: &Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     const SEGMENTS: i64 = 100_000;
     const BATCH: usize = 1000;
@@ -264,7 +266,8 @@ fn many_segments(testbed: &Testbed, subject: Subject) -> anyhow::Result<Metrics>
     Ok(metrics)
 }
 
-/// The two metadata records of a segment that holds only `offset`.
+/// Encodes the two remote log metadata records that describe the upload of a segment that holds
+/// only the record at `offset`.
 fn upload_records(partition: &RemotePartition, offset: i64) -> [Vec<u8>; 2] {
     let (broker, at) = (BrokerId::new(1), Offset::new(offset));
     let segment = RemoteSegment {

@@ -1,4 +1,4 @@
-//! Producing and consuming over TLS 1.3.
+//! Benchmarks producing and consuming over TLS 1.3.
 
 use super::produce_workloads::{Java, METRICS};
 use super::support::fill;

@@ -52,7 +52,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// A librdkafka workload on a fresh topic.
+/// A producer workload of the transaction benchmark, which librdkafka runs against a newly created
+/// topic.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     records: u64,

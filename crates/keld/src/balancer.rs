@@ -1,5 +1,6 @@
-//! Runs self-balancing on the elected broker (`docs/design/balancing.md`). Every other broker only
-//! waits for metadata changes, and reports its produce latency.
+//! Runs automatic partition balancing on the one broker that is elected for it
+//! (`docs/design/balancing.md`). Every other broker only waits for metadata changes, and reports
+//! its produce latency.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -23,29 +24,34 @@ use tokio::sync::{Notify, watch};
 
 use crate::internal_client::own_client;
 
-/// The interval between steps while moves are in flight, and the least time between any two.
+/// The interval between iterations of the partition balancer's control loop while reassignments are
+/// in flight. It is also the minimum interval between any two iterations.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval between measurements while a user watches the status.
+/// How often the partition balancer measures broker load while a user is polling its status.
 const WATCHED_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The timeout of a request with its retries, so that a failing broker delays a step only briefly.
+/// The timeout of each admin request of the partition balancer, including retries. It is short, so
+/// that a failing broker does not stall the balancer for long.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A node's part in self-balancing.
+/// A handle to this node's partition balancer task, through which its status and metrics are read.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeBalancer {
     node: Weak<Node>,
-    /// The report of the last step. `None` while this broker does not run the control loop.
+    /// The partition balancer's status after its last iteration. `None` while this broker does not
+    /// run the balancer's control loop.
     status: Arc<Mutex<Option<Arc<BalancerStatus>>>>,
-    /// Notified when a user reads the status.
+    /// Notified when a user requests the partition balancer's status.
     watched: Arc<Notify>,
 }
 
-/// The inputs of the control loop that a metadata change can alter without any measurement.
+/// The inputs of the partition balancer that come from cluster metadata and configuration, as
+/// opposed to load measurements.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Situation {
-    /// The options, without the state that the balancer itself writes.
+    /// The partition balancer's configuration, excluding the config entries in which the balancer
+    /// stores its own state.
     options: BalancerConfig,
     has_recorded_moves: bool,
     /// Each registered broker, and whether it is unfenced.
@@ -53,14 +59,15 @@ struct Situation {
     is_elected: bool,
 }
 
-/// The task that steps the control loop.
+/// The background task that runs the partition balancer's control loop.
 struct Driver {
     handle: NodeBalancer,
     env: Env,
     changes: watch::Receiver<Offset>,
 }
 
-/// Starts the node's part in self-balancing. It does nothing on a node without the broker role.
+/// Starts this node's background tasks for automatic partition balancing. Does nothing on a node
+/// without the broker role.
 pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodeBalancer {
     let handle = NodeBalancer {
         node: Arc::downgrade(node),
@@ -82,7 +89,8 @@ pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodeBalancer {
 }
 
 impl NodeBalancer {
-    /// Formats the balancer's metrics in the Prometheus text format, if this broker is elected.
+    /// Formats the partition balancer's metrics in the Prometheus text format. Empty unless this
+    /// broker is the one elected to run the balancer.
     pub(crate) fn metrics(&self) -> String {
         let node = self.node.upgrade();
         let node = node.filter(|node| is_elected(node, &node.image()));
@@ -119,13 +127,15 @@ impl NodeBalancer {
     }
 }
 
-/// The unfenced broker with the lowest ID.
+/// Returns the broker that runs the partition balancer, which is the unfenced broker with the
+/// lowest ID.
 fn elected(image: &ClusterImage) -> Option<BrokerId> {
     image.brokers.values().find(|broker| !broker.fenced).map(|broker| broker.id)
 }
 
-/// Whether this node is elected. A restarted broker first replays metadata in which its previous
-/// process is unfenced.
+/// Whether this node is the broker that is elected to run the partition balancer. The incarnation
+/// ID is compared, because a restarted broker first replays old metadata in which its previous
+/// process is still unfenced.
 fn is_elected(node: &Node, image: &ClusterImage) -> bool {
     let broker = elected(image).and_then(|id| image.broker(id));
     broker.is_some_and(|broker| broker.incarnation_id == node.incarnation_id())
@@ -146,13 +156,16 @@ impl Situation {
         }
     }
 
-    /// Whether the control loop must run here. It finishes its moves in every mode.
+    /// Whether this broker must run the partition balancer's control loop. It must be the elected
+    /// broker, and either balancing is enabled on more than one broker, or reassignments that the
+    /// balancer started are unfinished. Those are completed even if balancing is off.
     fn needs_loop(&self) -> bool {
         let plans = self.options.mode != BalancerMode::Off && self.brokers.len() > 1;
         self.is_elected && (plans || self.has_recorded_moves)
     }
 
-    /// Whether a mark names a broker that is not registered.
+    /// Whether this broker is the elected balancer, and a broker that is marked as drained or
+    /// demoted is no longer registered.
     fn has_stale_mark(&self) -> bool {
         let mut marked = self.options.drained.union(&self.options.demoted);
         self.is_elected && marked.any(|id| !self.brokers.contains_key(id))
@@ -160,7 +173,7 @@ impl Situation {
 }
 
 impl Driver {
-    /// Runs until the node is gone.
+    /// Runs the partition balancer's background task until the node has been dropped.
     async fn run(mut self) -> Option<()> {
         loop {
             let situation = self.situation()?;
@@ -187,8 +200,8 @@ impl Driver {
         Some(Admin::new(Client::lazy(self.env.clone(), config)))
     }
 
-    /// Waits until the situation differs from `known`, or until `deadline`. Returns early, with
-    /// `true`, if a user reads the status.
+    /// Waits until the partition balancer's inputs differ from `known`, or until `deadline`.
+    /// Returns early, with `true`, if a user reads the balancer's status.
     async fn wait(&mut self, known: &Situation, deadline: Option<Monotonic>) -> Option<bool> {
         let clock = Arc::clone(&self.env.clock);
         let mut timer = std::pin::pin!(async {
@@ -208,8 +221,9 @@ impl Driver {
         Some(false)
     }
 
-    /// Leaves a starting cluster alone for one interval, unless there are moves to adopt, or a user
-    /// changes the options or reads the status.
+    /// Delays the partition balancer's first iteration by one interval, so that a starting cluster
+    /// is left alone. The wait ends early if there are unfinished reassignments to take over, or if
+    /// a user changes the balancer's options or reads its status.
     async fn wait_for_first_step(&mut self) -> Option<()> {
         let mut known = self.situation()?;
         let (options, end) =
@@ -223,7 +237,7 @@ impl Driver {
         Some(())
     }
 
-    /// Steps the control loop for as long as this broker has to.
+    /// Runs the partition balancer's control loop for as long as this broker is responsible for it.
     async fn run_control_loop(&mut self) -> Option<()> {
         self.wait_for_first_step().await?;
         let (clock, admin) = (Arc::clone(&self.env.clock), self.admin()?);
@@ -299,7 +313,8 @@ impl Driver {
         Some(balancer)
     }
 
-    /// Forgets that unregistered brokers were drained, so that their IDs can be used again.
+    /// Removes the drain markers of brokers that are no longer registered from the cluster-wide
+    /// broker config, so that a new broker can reuse such an ID.
     async fn remove_stale_marks(&self, admin: &Admin) -> Option<()> {
         let image = self.handle.node.upgrade()?.image();
         let defaults = image.config(&ConfigResource::broker_default());

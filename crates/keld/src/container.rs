@@ -28,7 +28,8 @@ use self::config_from_env::NodeSpec;
 use self::ignored_settings::Report;
 use crate::{start, storage};
 
-/// The cluster id if neither a variable nor the volume has one. It is fixed so that nodes agree on it.
+/// The cluster ID to use if neither an environment variable nor the data volume provides one. It is
+/// a constant, so that all nodes agree on it.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// Where Apache's image reads a mounted properties file.

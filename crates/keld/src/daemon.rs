@@ -109,7 +109,8 @@ pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the process is still a node. Process ids are reused.
+/// Whether the process with the ID `process` is still a Keld node, judging by its command line. The
+/// check is needed because process IDs are reused.
 fn is_node(process: &str) -> bool {
     let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
     line.split(|byte| *byte == 0).nth(1) == Some(b"start")

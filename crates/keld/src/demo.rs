@@ -46,7 +46,8 @@ const PARTITIONS: i32 = 4;
 /// The demo fails if a step makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// On a terminal, each half of the events is spread over this time so that progress is visible.
+/// How long the demo takes to produce each half of its events when its output is a terminal. It is
+/// slowed down so that progress is visible.
 const PACING: Duration = Duration::from_secs(4);
 
 /// Runs a self-contained demonstration on your machine's log files, or on FILE.
@@ -150,7 +151,7 @@ enum Input {
     Files(Vec<Source>),
     /// Keld's own startup log, used if no log file is readable.
     OwnLog(Captured),
-    /// A simulated shop that runs for this long.
+    /// The demo's events come from a simulated web shop that runs for this long.
     Shop(Duration),
 }
 

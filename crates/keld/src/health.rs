@@ -31,7 +31,7 @@ const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The last line of an OpenMetrics exposition.
 const END: &str = "# EOF\n";
 
-/// The sources of the node's health and metrics.
+/// The node components that the health and metrics endpoints query.
 struct Monitoring {
     node: Arc<Node>,
     guard: Guard,

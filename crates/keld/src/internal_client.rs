@@ -31,8 +31,9 @@ pub(crate) fn own_client(node: &Node, env: &Env, client_id: &str) -> Option<Clie
     Some(Client::lazy(env.clone(), client))
 }
 
-/// The TLS and SASL settings with which a node connects to itself: the inter-broker ones without
-/// host name verification, because the certificate does not name the bound address.
+/// The TLS and SASL settings with which a node connects to itself. They are the inter-broker
+/// settings with host name verification turned off, because the certificate does not name the
+/// address that the node is bound to.
 fn own_protection(config: &NodeConfig) -> ConnectionProtection {
     let mut protection = config.protection.to_brokers.clone();
     protection.ssl.checks_host_names = false;

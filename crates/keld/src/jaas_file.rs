@@ -26,8 +26,8 @@ pub(crate) fn export_krb5_conf() {
     }
 }
 
-/// Applies the JAAS file of `KAFKA_OPTS` for `keld start`. The file is not read if options already
-/// configure every login.
+/// Sets the listeners' logins in `given` from the JAAS file that `KAFKA_OPTS` names, for `keld
+/// start`. The file is not read if broker options already configure every login.
 pub(crate) fn apply_from_environment(given: &mut Properties) -> anyhow::Result<Vec<Warning>> {
     let options = std::env::var("KAFKA_OPTS").unwrap_or_default();
     let warning = |message| Warning { name: "KAFKA_OPTS".to_owned(), message };
@@ -87,8 +87,8 @@ pub(crate) fn file_of(options: &str) -> Option<&str> {
     jvm_path(options, JAAS_PROPERTY)
 }
 
-/// The listeners and mechanisms that can take a login from the JAAS file. They include the
-/// controllers' listener, to which a node connects even if it does not listen on it.
+/// The `(listener, SASL mechanism)` pairs whose login can come from the JAAS file. They include the
+/// controller listener, to which a node connects even if it does not listen on it.
 fn wanted_logins(given: &Properties) -> Vec<(String, String)> {
     let mut wanted = Vec::new();
     for listener in sasl_listeners(given) {

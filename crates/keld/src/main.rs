@@ -36,8 +36,8 @@ use std::process::ExitCode;
 
 use output::print_result;
 
-/// mimalloc keeps freed memory for the next request. Page faults on new memory cost more than
-/// anything the broker does with it.
+/// The global allocator is mimalloc, because it keeps freed memory for reuse by the next request.
+/// Page faults on fresh memory would cost more than the broker's own work on it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

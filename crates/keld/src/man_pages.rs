@@ -28,7 +28,8 @@ pub(crate) fn command() -> clap::Command {
     Arguments::command()
 }
 
-/// Writes the pages for the command tree `whole` and for Kafka's scripts.
+/// Runs `keld man` with the arguments `words`. Writes man pages for every command in the clap tree
+/// `whole`, and for the Kafka-compatible scripts.
 pub(crate) fn run(words: &[String], whole: &clap::Command) -> anyhow::Result<ExitCode> {
     let directory = Arguments::parse_from(words).directory;
     fs::create_dir_all(&directory)

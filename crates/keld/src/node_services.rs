@@ -23,8 +23,8 @@ pub(crate) struct Roles {
     pub(crate) pipes: NodePipes,
 }
 
-/// Starts the node, then the services that depend on it. `registry` has the schema registry's
-/// listeners.
+/// Starts the node, then the services that depend on it. `registry` configures the Schema
+/// Registry's HTTP listeners.
 pub(crate) async fn start(
     properties: Properties,
     config: &NodeConfig,

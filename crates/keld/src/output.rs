@@ -1,4 +1,4 @@
-//! Standard output of the binary's own commands.
+//! Prints the results and status lines of the `keld` binary's commands to standard output.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};

@@ -1,4 +1,4 @@
-//! Lets the pipes of a node ask its broker's authorizer.
+//! Adapts the broker's authorizer for pipes (built-in connectors), so that they can check ACLs.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
@@ -8,7 +8,8 @@ use keld_connect::PipeAuthorizer;
 use keld_security::acl::Action;
 use keld_types::Principal;
 
-/// The authorizer of `node`. It denies everything once the node is gone.
+/// Returns an authorizer for pipes (built-in connectors) that checks the ACLs of `node`. It denies
+/// everything once the node has been dropped.
 pub(crate) fn of(node: &Arc<Node>) -> Arc<dyn PipeAuthorizer> {
     Arc::new(NodeAuthorizer(Arc::downgrade(node)))
 }

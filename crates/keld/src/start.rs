@@ -93,8 +93,8 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     run_node(properties, config, arguments.stop_with_input, |_| Ok(()))
 }
 
-/// Takes the allow list of OAuth URLs from `jvm_options`, where Kafka reads it, unless `properties`
-/// has one.
+/// Copies the allowlist of OAuth URLs from `jvm_options`, where Kafka reads it as a `-D` property,
+/// into the broker options `properties`. A value that is already in `properties` is kept.
 fn allow_oauth_urls(jvm_options: &str, properties: &mut Properties) {
     const OPTION: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
     let urls = jaas_file::jvm_words(jvm_options)
@@ -134,7 +134,8 @@ pub(crate) fn runtime() -> anyhow::Result<OsRuntime> {
     OsRuntime::start(workers, BLOCKING_THREADS_MAX).context("cannot start threads")
 }
 
-/// The pipe from the parent process, with `--stop-with-input`.
+/// Standard input as a pipe from the parent process. With `--stop-with-input`, the node stops when
+/// this pipe closes. `None` without that flag.
 struct Parent(Option<pipe::Receiver>);
 
 impl Parent {
@@ -148,7 +149,8 @@ impl Parent {
         Ok(Self(Some(pipe)))
     }
 
-    /// Completes when the parent is gone or has closed the pipe; never without a parent.
+    /// Completes when the parent process has exited or closed the pipe. Never completes if the
+    /// parent is not being watched.
     async fn gone(&mut self) {
         let Some(pipe) = &mut self.0 else { return std::future::pending().await };
         let mut ignored = [0; 64];

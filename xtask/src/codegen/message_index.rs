@@ -1,4 +1,5 @@
-//! Module files, the table of all messages for tests, and `docs/protocol.md`.
+//! Generates the files that list Kafka messages: the Rust module declarations, a table of all
+//! messages for tests, and `docs/protocol.md`.
 
 use std::fmt::Write as _;
 

@@ -110,7 +110,7 @@ fn tick(value: f64) -> String {
     }
 }
 
-/// Like [`factor`], without trailing zeros.
+/// Formats a number like [`factor`] does, but without trailing zeros after the decimal point.
 fn factor_of(value: f64) -> String {
     let text = factor(value);
     if text.contains('.') {

@@ -18,7 +18,8 @@ use keld_types::{IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 const RECORD: Bytes = Bytes::from_static(&[b'x'; 1024]);
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The records to write, round-robin over the partitions.
+/// The workload of the fixed-rate producer: its topic, rate and record limit. Records go
+/// round-robin to the partitions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) topic: &'static str,
@@ -29,7 +30,7 @@ pub(super) struct Load {
 
 #[derive(Debug, Default)]
 struct Acks {
-    /// The latencies since they were last taken.
+    /// The ack latencies recorded since the last call of `take_p99_ms`.
     latencies: Vec<Duration>,
     acknowledged: i64,
     error: Option<String>,

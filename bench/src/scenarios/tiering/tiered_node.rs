@@ -1,4 +1,4 @@
-//! A single node with an object store of its own.
+//! A single node with its own object store, for the tiered storage benchmarks.
 
 use std::fs;
 use std::process::Command;
@@ -23,7 +23,8 @@ use crate::testbed::run_client;
 pub(super) const TIERED: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
 
-/// The broker options with which Kafka and Keld upload and trim without waiting.
+/// The broker options that make Kafka and Keld upload segments to tiered storage, and delete the
+/// local copies, without delay.
 const PROMPT: [(&str, &str); 7] = [
     ("remote.log.manager.task.interval.ms", "100"),
     ("log.retention.check.interval.ms", "200"),
@@ -45,7 +46,8 @@ pub(super) struct TieredNode {
 }
 
 impl TieredNode {
-    /// Starts Keld, or Kafka with Aiven's plugin, on a directory. Both have a disk cache of 1 GiB.
+    /// Starts a node whose tiered storage is a local directory: Keld, or Kafka with Aiven's tiered
+    /// storage plugin. Both have a disk cache of 1 GiB.
     pub(super) fn on_directory(
         tools: &Tools,
         subject: Subject,
@@ -105,7 +107,7 @@ impl TieredNode {
         })
     }
 
-    /// The broker options, for a second broker.
+    /// The broker options of this node, so that a second broker can be started with the same ones.
     pub(super) fn options(&self) -> Vec<(&str, &str)> {
         self.options.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
     }
@@ -156,8 +158,9 @@ impl TieredNode {
         Ok(())
     }
 
-    /// Like [`Self::fill`], and waits until only the active segment is local. It pauses for the
-    /// uploads after each GiB, which bounds the disk space.
+    /// Appends records like [`Self::fill`], and waits until all segments but the active one exist
+    /// only in the object store. It waits for the uploads after each GiB, which bounds local disk
+    /// use.
     pub(super) fn fill_and_tier(&self, topic: &str, mut bytes: u64) -> anyhow::Result<()> {
         while bytes > 0 {
             let step = bytes.min(1 << 30);
@@ -169,7 +172,7 @@ impl TieredNode {
         Ok(())
     }
 
-    /// Reads the whole topic in fetches of 1 MiB.
+    /// Reads the whole tiered topic in fetches of 1 MiB, and returns the client's metrics.
     pub(super) fn read_remote(&self, topic: &str) -> anyhow::Result<Metrics> {
         let end = self.client()?.ends(topic, 1)?.and_then(|ends| ends.first().copied());
         let metrics = run_client(self.raw("fetch", topic)?)?;

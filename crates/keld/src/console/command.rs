@@ -152,8 +152,9 @@ impl Arguments {
         })
     }
 
-    /// The clusters of the flags. Without flags: all profiles and that of `KELD_BOOTSTRAP_SERVERS`,
-    /// or else the default address.
+    /// Returns the clusters that the console serves, as selected by the command-line flags. Without
+    /// flags, these are the clusters of all connection profiles and of `KELD_BOOTSTRAP_SERVERS`. If
+    /// there are none, the default address is used.
     fn clusters(&self, env: &Env) -> Result<Vec<ClusterDefinition>, Failure> {
         let mut clusters: Vec<ClusterDefinition> = Vec::new();
         for name in &self.profile {
@@ -211,7 +212,8 @@ fn from_profile(env: &Env, name: &str) -> Result<ClusterDefinition, Failure> {
     Ok(ClusterDefinition { name, is_profile: true, is_production, connection })
 }
 
-/// An invalid profile is reported and listed, and does not keep the others from being served.
+/// Loads the cluster of every connection profile. An invalid profile is logged and listed without a
+/// connection, so that the other clusters can still be served.
 fn all_profiles(env: &Env) -> Result<Vec<ClusterDefinition>, Failure> {
     // Without a home directory there are no profiles.
     let Ok(directory) = profiles::folder() else { return Ok(Vec::new()) };

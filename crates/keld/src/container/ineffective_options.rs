@@ -1,4 +1,5 @@
-//! Finds options that are set but have no effect, and stops the start if they concern security.
+//! Finds broker options that are set but have no effect. If such an option concerns security, the
+//! node refuses to start.
 
 use keld_config::{ClientAuth, NodeConfig, Scope, Support, definition, meant};
 

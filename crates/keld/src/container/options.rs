@@ -16,8 +16,9 @@ use crate::jaas_file;
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// The environment variables that other modules handle, in addition to those that the
-/// `certificates` and `sasl_credentials` modules handle.
+/// Environment variables that are not mapped to broker options here, because other modules read
+/// them. The variables of the `certificates` and `sasl_credentials` modules are listed in those
+/// modules.
 const READ_ELSEWHERE: [&str; 5] = [
     "KAFKA_CLUSTER_ID",
     "KAFKA_INITIAL_CONTROLLERS",

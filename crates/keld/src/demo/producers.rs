@@ -1,4 +1,5 @@
-//! Produces log lines as events, with one producer per class.
+//! Produces the demo's log lines as events, with one producer per criticality (critical, normal or
+//! debug).
 
 use std::sync::Arc;
 use std::time::Duration;

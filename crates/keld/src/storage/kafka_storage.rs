@@ -89,8 +89,8 @@ fn read_config(env: &Env, path: &Path) -> Result<NodeConfig, StorageError> {
         .map_err(|error| StorageError::refused(error.to_string()))
 }
 
-/// Builds the request to format a node's storage directories from an already parsed configuration.
-/// The request skips directories that are already formatted.
+/// Builds the request to format the storage directories of `config`, skipping those that are
+/// already formatted. `more` holds additional arguments of `keld storage format`.
 pub(super) fn request_from_arguments(
     env: &Env,
     config: &NodeConfig,

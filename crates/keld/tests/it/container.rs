@@ -26,7 +26,7 @@ struct Case {
     nodes: &'static [&'static [&'static str]],
     /// The files to create before the containers start, as path and content.
     files: &'static [(&'static str, &'static str)],
-    /// The client's properties file.
+    /// The content of the properties file with which the test's Kafka client connects.
     client: &'static str,
 }
 

@@ -1,4 +1,5 @@
-//! Topic consumers, sizes and renaming, and commands that repeat their output.
+//! Tests of the CLI commands that list a topic's consumers, show its size and rename it, and of
+//! commands that print their output repeatedly.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -13,12 +13,12 @@ mod credentials;
 mod endpoint;
 mod guard;
 mod identity;
+mod login_throttle;
 mod origin;
 mod rejection;
 mod route;
 #[cfg(test)]
 mod tests;
-mod throttle;
 mod verifier;
 
 pub use backend::{

@@ -1,5 +1,5 @@
-//! The routes of a node's health probes and metrics. The binary serves them, and tests need the
-//! table from a library.
+//! The HTTP route table of a node's health probes and metrics. The `keld` binary serves these
+//! routes. The table is in this library so that tests can import it.
 
 use crate::access::{AclOperation, Route, Rule};
 
@@ -20,7 +20,8 @@ pub enum NodeRoute {
     ClientMetrics,
 }
 
-/// The rule of every metrics route. Metrics name topics, groups and users.
+/// The permission that every metrics route requires: `Describe` on the cluster. Metrics are
+/// protected because they reveal the names of topics, groups and users.
 pub const METRICS_RULE: Rule = Rule::Cluster(AclOperation::Describe);
 
 /// The health and metrics routes on `keld.http.listeners`.

@@ -10,7 +10,8 @@ use axum::http::request::Parts;
 #[derive(Clone, Debug)]
 pub struct Peer {
     address: IpAddr,
-    /// Set by the TLS handshake, which ends before the first request is read.
+    /// The client's certificate in DER. It is set by the TLS handshake, which completes before the
+    /// first request is read.
     certificate: Arc<OnceLock<Arc<[u8]>>>,
 }
 

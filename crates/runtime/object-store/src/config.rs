@@ -19,7 +19,7 @@ use object_store::{ClientOptions, RetryConfig};
 
 use crate::adapter::{Adapter, Deadline};
 use crate::error::{StoreError, reason};
-use crate::http_service::StoreHttp;
+use crate::http_client::StoreHttp;
 use crate::open_uploads::OpenUploads;
 use crate::store::ObjectStore;
 
@@ -69,7 +69,7 @@ pub enum Backend {
         region: String,
         /// The URL of the S3 server, or `None` for Amazon's own endpoint.
         endpoint: Option<String>,
-        /// The source of the credentials.
+        /// The AWS role from which temporary credentials are obtained.
         role: AwsRole,
     },
     /// Google Cloud Storage.
@@ -99,9 +99,10 @@ pub enum Backend {
 pub enum AwsRole {
     /// `AssumeRoleWithWebIdentity`, as for a Kubernetes service account.
     WebIdentity {
-        /// The path of the token, which is read again for each renewal.
+        /// The path of the web identity token file. It is read again each time the AWS credentials
+        /// are renewed.
         token_file: String,
-        /// The role to assume.
+        /// The ARN of the AWS IAM role to assume.
         role_arn: String,
         /// The URL of the Security Token Service, or `None` for the region's.
         sts_endpoint: Option<String>,

@@ -6,10 +6,11 @@ use std::error::Error;
 /// shows.
 const DETAIL_CHARS_MAX: usize = 300;
 
-/// The start of the library's message for an HTTP error response.
+/// The prefix of the `object_store` crate's error message for an HTTP error response.
 pub(crate) const RESPONSE_PREFIX: &str = "Server returned non-2xx status code: ";
 
-/// Parts of a reason that mean rejected credentials. S3 reports bad tokens with HTTP 400.
+/// Substrings of an object store's error message that indicate rejected credentials. Token errors
+/// are listed by name, because S3 reports them with HTTP 400.
 const DENIED_REASONS: [&str; 6] = [
     "HTTP 401",
     "HTTP 403",
@@ -19,7 +20,7 @@ const DENIED_REASONS: [&str; 6] = [
     "Permission denied (os error",
 ];
 
-/// Parts of a reason that mean a full disk or an exhausted quota.
+/// Substrings of an object store's error message that indicate a full disk or an exhausted quota.
 const FULL_REASONS: [&str; 4] = ["HTTP 507", "QuotaExceeded", "No space left", "uota exceeded"];
 
 /// The reason why an object store cannot be opened, or why an operation on it failed.

@@ -17,12 +17,14 @@ use keld_transport::timer;
 use crate::error::StoreError;
 use crate::store::{ObjectInfo, ObjectStore, Upload};
 
-/// A read is never hedged sooner, because every request is billed.
+/// The minimum delay before a slow read is hedged, that is, sent a second time. It limits cost,
+/// because the store bills every request.
 const DELAY_MIN: Duration = Duration::from_secs(1);
 /// A read is hedged after this multiple of the mean latency, so that a store that is slow for
 /// every request does not get twice the load.
 const MEAN_MULTIPLE: u64 = 4;
-/// The newest read is one in this many parts of the moving mean.
+/// The smoothing divisor of the moving average of read latency: each new read has a weight of `1 /
+/// MEAN_WEIGHT`.
 const MEAN_WEIGHT: u64 = 8;
 
 /// An [`ObjectStore`] that hedges ranged reads. The first successful response wins.
@@ -34,7 +36,7 @@ pub struct HedgedStore {
 }
 
 impl HedgedStore {
-    /// Wraps `inner`.
+    /// Wraps the store `inner`, so that its slow ranged reads are sent a second time.
     pub fn new(inner: Arc<dyn ObjectStore>, clock: Arc<dyn Clock>) -> Self {
         Self { inner, clock, mean_latency_ms: AtomicU64::new(0) }
     }

@@ -6,7 +6,7 @@ mod adapter;
 mod config;
 mod error;
 mod hedged;
-mod http_service;
+mod http_client;
 mod metered;
 mod open_uploads;
 mod remote;

@@ -13,15 +13,16 @@ use crate::store::{ObjectInfo, ObjectStore, Upload};
 /// overload response and further pages of a listing are not counted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestCounts {
-    /// Reads of an object or a range.
+    /// The number of requests that read an object or a byte range of one.
     pub get: u64,
-    /// Writes. The start, each part and the completion of a multipart upload count once each.
+    /// The number of write requests. The start, each part and the completion of a multipart upload
+    /// count once each.
     pub put: u64,
-    /// Listings of objects, directories or open uploads.
+    /// The number of requests that list objects, directories or open multipart uploads.
     pub list: u64,
-    /// Deletions and aborted uploads.
+    /// The number of requests that delete an object or abort a multipart upload.
     pub delete: u64,
-    /// Operations of any kind that failed.
+    /// The number of object store operations of any kind that failed.
     pub errors: u64,
     /// Bytes returned by reads.
     pub bytes_read: u64,

@@ -17,11 +17,13 @@ use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 
 use crate::error::{RESPONSE_PREFIX, xml_element};
-use crate::http_service::StoreHttp;
+use crate::http_client::StoreHttp;
 
-/// Where a store keeps its open uploads.
+/// The way to find and abort an object store's unfinished multipart uploads, which differs by kind
+/// of store.
 pub(crate) enum OpenUploads {
-    /// The library stages an upload of `KEY` in the file `KEY#N`, with the lowest free `N`.
+    /// A local directory store. The `object_store` crate stages an upload of `KEY` in the file
+    /// `KEY#N`, where `N` is the lowest unused number.
     Directory {
         env: Env,
         root: PathBuf,
@@ -37,7 +39,8 @@ pub(crate) enum OpenUploads {
         http: StoreHttp,
         bucket_url: String,
     },
-    /// Azure discards uncommitted blocks after a week, and has no request to do so earlier.
+    /// Abandoned uploads are left to expire. Azure discards uncommitted blocks after a week, and
+    /// has no API to discard them earlier.
     Expiring,
 }
 
@@ -96,7 +99,8 @@ fn list_request(bucket_url: &str, path: &Path) -> object_store::Result<HttpReque
     request.body(HttpRequestBody::empty()).map_err(failure)
 }
 
-/// Aborts the uploads of `path` on the listing's first page, which holds up to 1,000.
+/// Sends `request`, which lists open multipart uploads, and aborts those of the object `path`. Only
+/// the first page of the listing is read, which holds up to 1,000 uploads.
 async fn abort_listed(
     store: &dyn MultipartStore,
     http: &StoreHttp,

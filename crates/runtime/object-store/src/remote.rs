@@ -36,7 +36,8 @@ pub fn open_remote(
     open(env, &StoreConfig { backend, prefix, tls, timeout: options.timeout })
 }
 
-/// The places where credentials are looked up. Errors are reasons, without any secret.
+/// The sources of object store credentials: broker options, environment variables and files. The
+/// methods return errors as plain messages that contain no secret.
 struct CredentialSources<'a> {
     options: &'a RemoteStoreOptions,
     variable: &'a dyn Fn(&str) -> Option<String>,
@@ -105,7 +106,8 @@ impl CredentialSources<'_> {
         Ok(Backend::S3Role { bucket, region, endpoint, role })
     }
 
-    /// The key ID, secret key and session token, all from the same source.
+    /// Looks up the S3 access key ID, secret key and session token. All three come from the same
+    /// source: the options, the credentials file or the environment.
     fn s3_keys(&self) -> Result<(String, Secret, Option<Secret>), String> {
         let options = self.options;
         if let (Some(id), Some(secret)) = (&options.access_key_id, &options.secret_key) {
@@ -133,7 +135,8 @@ impl CredentialSources<'_> {
         }
     }
 
-    /// The secret option, or else the content of the credentials file or of `default_file`.
+    /// Returns the object store's secret: the secret key option if it is set, or else the content
+    /// of the configured credentials file, or else that of `default_file`.
     fn secret(&self, default_file: Option<PathBuf>) -> Result<Option<Secret>, String> {
         if let Some(secret) = &self.options.secret_key {
             return Ok(Some(secret.clone()));

@@ -20,36 +20,40 @@ use crate::store::{ObjectInfo, ObjectStore, Upload};
 
 /// The time after which a request without a response fails.
 pub const TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest time between a late write's timeout and its effect.
+/// The maximum delay of a simulated late write, which is a write that takes effect after its caller
+/// has seen a timeout.
 pub const LATE_MAX: Duration = Duration::from_secs(1);
 
 /// The faults of a [`SimBucket`]. The default has none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SimFaults {
-    /// The longest delay of a request, and again of its response.
+    /// The maximum simulated delay. It applies separately to each request and to its response.
     pub delay_max: Duration,
-    /// The share of requests that get HTTP 503 and have no effect.
+    /// The percentage of requests that get HTTP 503 and have no effect.
     pub error_percent: u64,
-    /// The share of requests that take effect and then time out.
+    /// The percentage of requests that take effect, but whose response is lost so that the caller
+    /// times out.
     pub lost_response_percent: u64,
-    /// The share of writes that time out and take effect up to [`LATE_MAX`] later.
+    /// The percentage of writes that time out for the caller, but take effect up to [`LATE_MAX`]
+    /// later.
     pub late_percent: u64,
-    /// The share of reads whose response has one byte changed. The object stays intact.
+    /// The percentage of reads whose response has one corrupted byte. The stored object stays
+    /// intact.
     pub damage_percent: u64,
-    /// A fault of every request.
+    /// An outage that affects every request to the simulated bucket, if any.
     pub outage: Option<Outage>,
 }
 
 /// A fault that affects every request to a [`SimBucket`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outage {
-    /// Connections are refused.
+    /// The simulated store is down: it refuses connections.
     Down,
     /// The credentials are rejected.
     Denied,
-    /// Writes fail. Reads and deletions work.
+    /// The simulated store is full: writes fail, but reads and deletions work.
     Full,
-    /// Requests time out without effect.
+    /// The simulated store hangs: every request times out and has no effect.
     Hang,
 }
 
@@ -98,7 +102,8 @@ enum Write {
     Delete(String),
 }
 
-/// The fate of a request that the store does not reject.
+/// How the simulated store handles a request that it accepts: normally, with a lost response, or by
+/// applying it late.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Delivery {
     Normal,
@@ -120,7 +125,7 @@ impl SimBucket {
         })))
     }
 
-    /// Creates a client that waits on `clock`.
+    /// Creates a client for this simulated bucket. Its request delays are simulated on `clock`.
     pub fn client(&self, clock: Arc<dyn Clock>) -> Arc<dyn ObjectStore> {
         Arc::new(SimStore { bucket: self.clone(), clock })
     }
@@ -130,7 +135,8 @@ impl SimBucket {
         self.state().faults = faults;
     }
 
-    /// Applies the late writes that are due at `now`. Every request does that too.
+    /// Applies the simulated late writes (those that take effect after their timeout) that are due
+    /// at `now`. Every request to the bucket also does this.
     pub fn advance(&self, now: Monotonic) {
         let mut state = self.state();
         let due: Vec<_> = state.late.extract_if(.., |(at, _)| *at <= now).collect();
@@ -149,17 +155,20 @@ impl SimBucket {
         self.state().uploads.values().map(|(key, _)| key.clone()).collect()
     }
 
-    /// Removes an object without an event, as an operator's mistake would.
+    /// Deletes an object from the simulated bucket directly, as an operator might by mistake. No
+    /// `SimEvent` is recorded.
     pub fn remove(&self, key: &str) {
         self.state().objects.remove(key);
     }
 
-    /// Creates or replaces an object without an event.
+    /// Creates or replaces an object in the simulated bucket directly, bypassing clients. No
+    /// `SimEvent` is recorded.
     pub fn replace(&self, key: &str, bytes: Bytes) {
         self.state().objects.insert(key.to_owned(), bytes);
     }
 
-    /// The changes since the last call, oldest first.
+    /// Removes and returns the object writes and deletions recorded since the last call, oldest
+    /// first.
     pub fn take_events(&self) -> Vec<SimEvent> {
         std::mem::take(&mut self.state().events)
     }
@@ -178,7 +187,8 @@ impl State {
         Duration::from_micros(self.random.below(bound.as_micros() as u64 + 1))
     }
 
-    /// Returns `false` if the write's condition fails or its upload is no longer open.
+    /// Applies a write to the simulated bucket. Returns `false` if a put-if-absent finds an
+    /// existing object, or if the write's multipart upload is no longer open.
     fn apply(&mut self, write: Write) -> bool {
         match write {
             Write::PutIfAbsent(key, _) if self.objects.contains_key(&key) => return false,
@@ -206,7 +216,8 @@ impl State {
         true
     }
 
-    /// The rest of each key in `directory` or below it, with the object's size.
+    /// Iterates over the objects in `directory` or below it. Yields each object's key relative to
+    /// `directory`, and its size.
     fn below(&self, directory: &str) -> impl Iterator<Item = (&str, u64)> {
         let start = if directory.is_empty() { String::new() } else { format!("{directory}/") };
         let objects = self.objects.range(start.clone()..);
@@ -239,7 +250,8 @@ impl SimStore {
         StoreError::Failed { location: self.location(key), reason: reason.to_owned() }
     }
 
-    /// Carries a request to the store, and decides its fate.
+    /// Simulates sending a request for `key`: applies the delay and the injected faults. Returns an
+    /// error, or how the request is to be delivered.
     async fn send(&self, key: &str, needs_space: bool) -> Result<Delivery, StoreError> {
         self.delay().await;
         self.bucket.advance(self.clock.monotonic());

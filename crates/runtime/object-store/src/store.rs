@@ -1,4 +1,4 @@
-//! The interface that callers use and that tests can implement.
+//! The object store trait, which callers use and tests can implement.
 
 use std::fmt::Debug;
 use std::ops::Range;

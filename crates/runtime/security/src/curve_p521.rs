@@ -9,7 +9,7 @@ use p521::{PublicKey, SecretKey};
 use ring::digest;
 use ring::rand::SecureRandom;
 
-/// The length of a private key or a coordinate.
+/// The length in bytes of a P-521 private key, and of one coordinate of a point.
 pub(crate) const SCALAR_BYTES: usize = 66;
 
 /// A P-521 private key.
@@ -26,7 +26,7 @@ impl std::fmt::Debug for P521Key {
 }
 
 impl P521Key {
-    /// Returns `None` unless `key` is on the curve P-521.
+    /// Parses `key` as a P-521 elliptic curve key. Returns `None` for any other kind of key.
     pub fn parse(key: &PrivateKey) -> Option<Self> {
         match key {
             PrivateKey::Pkcs8(der) => SecretKey::from_pkcs8_der(der).ok(),
@@ -84,7 +84,8 @@ pub fn verifies(
         .is_ok()
 }
 
-/// Whether a JWT's ES512 `signature` of the key `point` is valid for `message`.
+/// Whether `signature` is a valid ES512 (JWT) signature of `message` by the P-521 public key
+/// `point`.
 pub(crate) fn verifies_es512(point: &[u8], message: &[u8], signature: &[u8]) -> bool {
     VerifyingKey::from_sec1_bytes(point)
         .and_then(|key| key.verify(message, &Signature::from_slice(signature)?))

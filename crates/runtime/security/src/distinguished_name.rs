@@ -11,7 +11,7 @@ const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 /// One attribute of a name, such as `CN=anna`.
 struct Attribute<'a> {
     oid: &'a [u8],
-    /// The value with its tag and length.
+    /// The attribute's DER-encoded value, including its tag and length.
     value: &'a [u8],
 }
 
@@ -22,7 +22,8 @@ impl<'a> Attribute<'a> {
         Some(Self { oid: oid.value(), value })
     }
 
-    /// The value, if it is a UTF-8, printable, T61, IA5 or general string.
+    /// The attribute's value as text, if its ASN.1 type is a UTF-8, printable, T61, IA5 or general
+    /// string.
     fn text(&self) -> Option<String> {
         let is_text = matches!(self.value.first(), Some(12 | 19 | 20 | 22 | 27));
         let bytes = content(self.value).filter(|_| is_text)?;
@@ -73,7 +74,8 @@ fn keyword(oid: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Formats an OID in dotted notation. `ObjectIdentifier` rejects long OIDs and arcs above 32 bits.
+/// Formats an encoded OID in dotted notation, such as `2.5.4.3`. The `ObjectIdentifier` type is not
+/// used, because it rejects long OIDs and components above 32 bits.
 fn dotted(oid: &[u8]) -> String {
     let mut parts = Vec::new();
     let mut value = 0_u64;

@@ -27,7 +27,8 @@ const FILE_ITERATIONS_MAX: u32 = 5 * ITERATIONS_MAX;
 /// The block size of DES and RC2, which is also the salt length of OpenSSL's PEM encryption.
 const SMALL_BLOCK_BYTES: usize = 8;
 
-/// The reason a key or keystore could not be decrypted. The message continues a sentence about it.
+/// The reason a key or keystore could not be decrypted. The error message has no subject ("is
+/// encrypted, but…"), so the caller puts the name of the key or keystore before it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecryptError {
     /// The key or keystore is encrypted, but no password was given.
@@ -46,7 +47,8 @@ pub enum DecryptError {
          or a PKCS12 file with `openssl pkcs12 -legacy -nodes`"
     )]
     Method(String),
-    /// The key derivation would take too long.
+    /// The encrypted file asks for so many key derivation iterations that decrypting it would take
+    /// too long.
     #[error(
         "asks for more than {ITERATIONS_MAX} iterations of key derivation: export it again with \
          fewer"
@@ -58,7 +60,7 @@ pub enum DecryptError {
          FILE -destkeystore NEW.p12`"
     )]
     Ber,
-    /// The structure is malformed.
+    /// The key or keystore file is malformed.
     #[error("is damaged")]
     Damaged,
 }
@@ -93,7 +95,7 @@ struct Pbkdf2Params {
     salt: OctetString,
     iterations: i32,
     key_length: Option<u32>,
-    /// Absent for HMAC-SHA-1.
+    /// The pseudorandom function of PBKDF2. `None` means the default, HMAC-SHA-1.
     function: Option<AlgorithmIdentifierOwned>,
 }
 
@@ -218,13 +220,14 @@ pub(crate) fn pkcs12_password(password: &str) -> Vec<u8> {
     password.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect()
 }
 
-/// The error for a `password` that does not fit.
+/// Returns the error for a failed decryption: `NoPassword` if `password` is empty, and
+/// `WrongPassword` otherwise.
 pub(crate) fn password_error(password: &str) -> DecryptError {
     if password.is_empty() { DecryptError::NoPassword } else { DecryptError::WrongPassword }
 }
 
-/// Detects a wrong password that happened to yield valid padding: the result is then almost never
-/// one well-formed `SEQUENCE`.
+/// Turns decrypted data that is not one well-formed DER `SEQUENCE` into a password error. This
+/// catches a wrong password that happened to yield valid padding.
 fn checked(decrypted: Decrypted, password: &str) -> Decrypted {
     match decrypted {
         Ok(der) if fields(&der).is_some() => Ok(der),

@@ -14,11 +14,11 @@ const DAY_MS: i64 = 86_400_000;
 /// How long before its expiry a certificate is reported.
 const NOTICE_MS: i64 = 30 * DAY_MS;
 
-/// The part that a certificate plays for a node.
+/// How a node uses a certificate or revocation list whose expiry is monitored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CertificateRole {
-    /// A certificate of the node's own chain.
+    /// A certificate in the chain that the node itself presents to peers.
     Own,
     /// A certificate in a truststore.
     Trusted,
@@ -27,7 +27,7 @@ pub enum CertificateRole {
 }
 
 impl CertificateRole {
-    /// The name in JSON and in metric labels.
+    /// The name of this certificate role in JSON output and in metric labels.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Own => "own",
@@ -42,13 +42,15 @@ impl CertificateRole {
 pub struct CertificateExpiry {
     /// The expiry time in Unix milliseconds.
     pub until_ms: i64,
-    /// The part that it plays.
+    /// Whether this is one of the node's own certificates, a trusted certificate or a revocation
+    /// list.
     pub role: CertificateRole,
     /// The subject DN, or the issuer DN of a revocation list.
     pub subject: String,
     /// The serial number in hexadecimal. Empty for a revocation list.
     pub serial: String,
-    /// The option that configures it, with the path if there is one.
+    /// The name of the option that configures this certificate or revocation list, with the file's
+    /// path if there is one.
     pub source: String,
 }
 
@@ -67,9 +69,9 @@ pub enum StoreEntry {
 pub struct ExpiryProblem {
     /// Whether peers already reject the node's certificate.
     pub is_critical: bool,
-    /// The problem.
+    /// A description of the certificate's problem for the operator, such as an approaching expiry.
     pub description: String,
-    /// The next step.
+    /// Advice that tells the operator how to fix the problem.
     pub remedy: &'static str,
 }
 
@@ -84,8 +86,9 @@ impl StoreEntry {
         serde_json::from_str(line).ok()
     }
 
-    /// The problem at `now_ms`, if any. A revocation list is reported only once it has expired,
-    /// because most are valid for less than 30 days.
+    /// Returns the problem with this certificate or revocation list at `now_ms`, such as an
+    /// approaching expiry. Revocation lists get no advance warning and are reported only once
+    /// expired, because most are valid for less than the 30-day warning period.
     pub fn problem(&self, now_ms: i64) -> Option<ExpiryProblem> {
         let CertificateExpiry { until_ms, role, subject, source, .. } = match self {
             Self::Certificate(certificate) => certificate,

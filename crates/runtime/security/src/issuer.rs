@@ -94,7 +94,8 @@ impl<'a> Authority<'a> {
         Ok(Self::with_key(Key::from_pkcs8(&der, random)?, name))
     }
 
-    /// A prefix of the key ID in the name distinguishes CAs that were given the same name.
+    /// Creates a CA from `key`. The first four bytes of the key ID are appended to `name`, to
+    /// distinguish CAs that were given the same name.
     fn with_key(key: Key<'a>, name: &str) -> Self {
         let prefix: Vec<u8> = key.id().into_iter().take(4).collect();
         Self { key, name: format!("{name} {}", hex(&prefix)) }
@@ -137,14 +138,15 @@ impl<'a> Key<'a> {
         Ok(Self { pair: pair.map_err(|_| IssueError::Key)?, random })
     }
 
-    /// The key identifier. It must not change, because the name and certificate of a stored CA
-    /// contain it.
+    /// Computes the key identifier from the public key's SHA-256 hash. The computation must never
+    /// change, because the name and certificate of a stored CA contain the identifier.
     fn id(&self) -> Vec<u8> {
         let digest = digest::digest(&digest::SHA256, self.der_bytes());
         digest.as_ref().iter().take(20).copied().collect()
     }
 
-    /// The name, serial number and validity period of a certificate for this key.
+    /// Builds the `rcgen` parameters of a certificate for this key: its name, a random serial
+    /// number and its validity period.
     fn params(&self, request: &Request<'_>) -> Result<CertificateParams, IssueError> {
         let mut serial = [0; 16];
         self.random.fill(&mut serial).map_err(|_| IssueError::Random)?;
@@ -181,7 +183,8 @@ impl rcgen::SigningKey for Key<'_> {
     }
 }
 
-/// Encodes a certificate in PEM. With valid parameters, only the signature's randomness can fail.
+/// Encodes a newly signed certificate in PEM. A signing error is reported as a failure of the
+/// random number generator, the only possible cause when the parameters are valid.
 fn encoded(certificate: Result<rcgen::Certificate, rcgen::Error>) -> Result<String, IssueError> {
     Ok(pem::encode("CERTIFICATE", certificate.map_err(|_| IssueError::Random)?.der()))
 }

@@ -74,8 +74,9 @@ fn verified_entries<'a>(
     Ok(entries)
 }
 
-/// Decrypts a key, which is stored as a salt, the key XORed with a chain of hashes that starts from
-/// the salt, and the hash of the key.
+/// Decrypts a private key of a JKS keystore. The stored form has three parts: a salt, the encrypted
+/// key, and a hash that checks the result. The key is XORed with a keystream of chained hashes that
+/// starts from the salt.
 fn recover_key(protected: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let info = EncryptedPrivateKeyInfo::from_der(protected)?;
     if info.encryption_algorithm.oid != KEY_PROTECTOR {
@@ -101,7 +102,8 @@ fn hash(password: &str, parts: &[&[u8]]) -> Sha1Digest {
     context.finish().as_ref().try_into().expect("the length of a SHA-1 digest")
 }
 
-/// The unread part of a file. Each entry consumes input, so a false count cannot cause a long loop.
+/// A cursor over the unread part of a JKS file. Parsing an entry always consumes input, so a
+/// corrupt entry count cannot cause a long loop.
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {

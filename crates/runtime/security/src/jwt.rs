@@ -54,7 +54,7 @@ pub enum InvalidKeySet {
     /// The document has no list of keys.
     #[error("the JWKS has no `keys` array")]
     NoKeys,
-    /// None of this number of keys can verify a signature.
+    /// The JWKS has no supported signing key. Holds the number of keys that it contains.
     #[error("the JWKS has no supported signing key (keys found: {0})")]
     NoSupportedKey(usize),
 }
@@ -65,13 +65,14 @@ pub enum InvalidToken {
     /// The token exceeds the size limit.
     #[error("the token is longer than {TOKEN_BYTES_MAX} bytes")]
     TooLong,
-    /// The named part or claim is missing.
+    /// The JWT lacks a required part or claim. Holds its name.
     #[error("the token has no {0}")]
     Missing(&'static str),
-    /// The named part is not valid Base64 or JSON.
+    /// The named part of the JWT is not valid Base64 or JSON.
     #[error("the token's {0} is malformed")]
     Malformed(&'static str),
-    /// The header lists extensions that a verifier must understand.
+    /// The JWT's `crit` header lists extensions that a verifier must understand, and Keld does not
+    /// support them.
     #[error("the token requires unsupported extensions (`crit`)")]
     CriticalExtension,
     /// No key of the set verifies the signature.
@@ -85,13 +86,13 @@ pub enum InvalidToken {
         /// The token's `kid` header.
         key_id: Option<String>,
     },
-    /// The time in `exp` has passed.
+    /// The JWT has expired: the time in its `exp` claim has passed.
     #[error("the token has expired")]
     Expired,
-    /// The time in `nbf` or `iat` is in the future.
+    /// The JWT is not valid yet: the time in its `nbf` or `iat` claim is in the future.
     #[error("the token is not valid yet")]
     NotValidYet,
-    /// The token names another issuer.
+    /// The JWT's `iss` claim differs from the expected issuer.
     #[error("the token's issuer is {found:?}, not {expected:?}")]
     Issuer {
         /// The token's `iss` claim.
@@ -104,10 +105,10 @@ pub enum InvalidToken {
     Audience {
         /// The token's `aud` claim.
         found: Vec<String>,
-        /// The configured audiences.
+        /// The audiences that the broker is configured to accept in a JWT's `aud` claim.
         expected: Vec<String>,
     },
-    /// The claim with this name is missing or blank.
+    /// The JWT claim that should hold the user name is missing or blank. Holds the claim's name.
     #[error("the token has no `{0}` claim with a user name")]
     NoUser(String),
 }
@@ -272,7 +273,8 @@ fn groups(claims: &Value, claim: &str) -> Vec<String> {
     }
 }
 
-/// Truncates fractional seconds, saturating at the range of `i64`.
+/// Converts a JWT timestamp to whole seconds by dropping its fraction. Saturates at the range of
+/// `i64`.
 #[allow(clippy::cast_possible_truncation, reason = "the cast saturates, which is what is wanted")]
 fn whole(seconds: f64) -> i64 {
     seconds as i64

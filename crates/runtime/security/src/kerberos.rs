@@ -13,7 +13,8 @@ use crate::jaas::{Login, LoginModule, quote};
 /// The class name of Java's Kerberos login module.
 const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
-/// Kafka's option for the service name. `keld-config` copies it into the JAAS entry.
+/// The Kafka option that sets the Kerberos service name. `keld-config` copies it into the JAAS
+/// entry.
 const SERVICE_NAME: &str = "sasl.kerberos.service.name";
 
 /// The static broker option that lists the files that a cluster link may read.
@@ -40,9 +41,9 @@ const IMPLIED: [&str; 5] =
 pub enum CredentialSource {
     /// A ticket cache that another program, such as `kinit`, fills.
     TicketCache {
-        /// The cache's path or name. `None` selects the user's default cache.
+        /// The path or name of the Kerberos ticket cache. `None` selects the user's default cache.
         name: Option<String>,
-        /// The principal that the cache must belong to. `None` accepts any.
+        /// The principal that the Kerberos ticket cache must belong to. `None` accepts any.
         principal: Option<String>,
     },
     /// A keytab, from which tickets are obtained and renewed.
@@ -66,7 +67,7 @@ pub struct KerberosLogin {
     pub sources: Vec<CredentialSource>,
     /// The first component of the brokers' principals, usually `kafka`.
     pub service_name: Option<String>,
-    /// The names of the options that are set but have no effect.
+    /// The names of the JAAS options that are set but have no effect in Keld.
     pub ineffective_options: Vec<String>,
 }
 
@@ -82,27 +83,30 @@ pub enum InvalidKerberosLogin {
          useTicketCache=true"
     )]
     NoCredentials,
-    /// `useKeyTab=true` lacks this option.
+    /// The JAAS entry sets `useKeyTab=true`, but lacks the named option, which that requires.
     #[error("Krb5LoginModule has useKeyTab=true but no {0}: set it, in double quotes")]
     MissingOption(&'static str),
-    /// The JAAS entry and Kafka's option name different services.
+    /// The JAAS option `serviceName` and the option `sasl.kerberos.service.name` have different
+    /// values.
     #[error("serviceName={jaas} conflicts with {SERVICE_NAME}={option}: remove one of them")]
     ConflictingServiceNames {
-        /// The JAAS option `serviceName`.
+        /// The value of the JAAS option `serviceName`.
         jaas: String,
-        /// `sasl.kerberos.service.name`.
+        /// The value of the option `sasl.kerberos.service.name`.
         option: String,
     },
-    /// The service name is a whole principal.
+    /// The Kerberos service name is a full principal, but must be only its first component, such as
+    /// `kafka`.
     #[error("{SERVICE_NAME}={0}: use only the first part of the brokers' principal, such as kafka")]
     InvalidServiceName(String),
 }
 
-/// A cluster link's JAAS entry would use credentials of the broker's host that are not meant for
-/// links.
+/// The reason why a cluster link's JAAS entry is rejected: it would use Kerberos credentials on the
+/// broker's host that links are not allowed to use.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ForbiddenLinkLogin {
-    /// The entry uses the default ticket cache of the broker's operating system user.
+    /// The cluster link's JAAS entry uses the default Kerberos ticket cache of the broker's
+    /// operating system user.
     #[error(
         "sasl.jaas.config: a link cannot use the broker's default ticket cache; use a keytab that \
          {LINK_FILES_OPTION} lists"

@@ -96,7 +96,8 @@ fn certificates(bags: &[SafeBag]) -> Result<Vec<Vec<u8>>, DecryptError> {
     bags.map(|bag| Ok(CertBag::from_der(value(bag)?)?.cert_value.as_bytes().to_vec())).collect()
 }
 
-/// The value of a bag, without its explicit tag.
+/// Returns the DER content of a PKCS#12 `SafeBag` (one stored key or certificate), without its
+/// explicit tag.
 fn value(bag: &SafeBag) -> Result<&[u8], DecryptError> {
     content(&bag.bag_value).ok_or(DecryptError::Damaged)
 }

@@ -15,26 +15,31 @@ const VERSION_1_FIELDS: usize = 6;
 
 /// The field `INTEGER 1`, which marks a CRL as version 2.
 const CRL_VERSION_2: &[u8] = &[INTEGER, 1, 1];
-/// The field `[0] Extensions` with only the CRL number (2.5.29.20) zero.
+/// The DER encoding of a CRL's `[0] Extensions` field with a single extension: the CRL number (OID
+/// 2.5.29.20), set to zero.
 const CRL_EXTENSIONS: &[u8] =
     &[EXPLICIT_0, 14, 0x30, 12, 0x30, 10, 6, 3, 0x55, 0x1d, 20, 4, 3, INTEGER, 1, 0];
 
-/// Adds the missing fields to those of the signed data, or returns `None` if it needs no upgrade.
+/// A function that takes the DER fields of a certificate's or CRL's signed portion, and adds those
+/// that the newer X.509 version requires. It returns `None` if no upgrade is needed.
 type UpgradeFields = fn(Vec<&[u8]>) -> Option<Vec<&[u8]>>;
 
-/// A certificate or CRL in its newer encoding.
+/// A version 1 certificate or CRL, re-encoded in the newer X.509 version that `webpki` can parse.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upgraded {
     /// The whole certificate or CRL, with the original signature.
     pub der: Vec<u8>,
-    /// The part of `der` that a verifier takes for the signed data.
+    /// The to-be-signed portion of the re-encoded certificate or CRL in `der`. A verifier expects
+    /// the signature to cover these bytes.
     pub content: Vec<u8>,
-    /// The data that the issuer actually signed.
+    /// The original to-be-signed bytes from before the re-encoding, which the issuer's signature
+    /// covers.
     pub signed: Vec<u8>,
 }
 
 impl Upgraded {
-    /// Upgrades a version 1 certificate. Returns `None` for anything else.
+    /// Re-encodes a version 1 certificate as version 3, which `webpki` can parse. Returns `None`
+    /// for any other input.
     pub fn certificate(der: &[u8]) -> Option<Self> {
         Self::new(der, |mut fields| {
             let is_version_1 =
@@ -44,7 +49,8 @@ impl Upgraded {
         })
     }
 
-    /// Upgrades a CRL without extensions. Returns `None` for anything else.
+    /// Re-encodes a CRL that has no extensions as a version 2 CRL with extensions, which `webpki`
+    /// can parse. Returns `None` for any other input.
     pub fn revocation_list(der: &[u8]) -> Option<Self> {
         Self::new(der, |mut fields| {
             if fields.last()?.starts_with(&[EXPLICIT_0]) {

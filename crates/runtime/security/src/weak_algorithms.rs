@@ -17,7 +17,8 @@ const ECDSA_WITH_SHA_1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840
 const NEW_KEY: &str = "create a new key with `openssl genpkey -algorithm RSA -pkeyopt \
                        rsa_keygen_bits:2048` or `keytool -genkeypair -keyalg RSA -keysize 2048`";
 
-/// A refused algorithm. The message continues a sentence about a certificate or a keystore.
+/// A key or signature algorithm that Keld refuses. The error message has no subject ("has a DSA
+/// key…"), so the caller puts the name of the certificate or keystore before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WeakAlgorithm {
     /// An RSA key with this number of bits.
@@ -26,7 +27,7 @@ pub enum WeakAlgorithm {
     /// A DSA key, which `keytool` created by default in older Java versions.
     #[error("has a DSA key, which is not supported: {NEW_KEY}")]
     DsaKey,
-    /// A signature with the named hash function.
+    /// The certificate is signed with an insecure hash function. Holds the function's name.
     #[error(
         "is signed with {0}, which is insecure: sign it again with `openssl x509 -req -sha256` or \
          `keytool -gencert -sigalg SHA256withRSA`"

@@ -131,7 +131,7 @@ impl Connection {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Closes the connection for all handles.
+    /// Closes the connection, including for every clone of this handle.
     pub fn give_up(&self) {
         self.shared.close_state.given_up.cancel();
     }

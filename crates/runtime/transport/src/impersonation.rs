@@ -38,7 +38,7 @@ const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 pub struct Impersonation {
     /// The incarnation ID with which the requesting broker is registered.
     pub incarnation_id: Uuid,
-    /// The user.
+    /// The user that the connection is to act as.
     pub principal: Principal,
 }
 
@@ -49,8 +49,9 @@ pub fn impersonating(env: &Env, impersonation: Impersonation) -> Env {
     Env { network: Arc::new(network), ..env.clone() }
 }
 
-/// The impersonation that an ApiVersions request asks for. A malformed field counts as absent,
-/// and so is not confirmed.
+/// Parses the request to act as another user from the tagged field of an ApiVersions request.
+/// Returns `None` if the field is absent or malformed, in which case the broker does not confirm
+/// the impersonation.
 pub fn requested(request: &ApiVersionsRequest) -> Option<Impersonation> {
     let field = request.unknown_tagged_fields.get(TAG)?;
     let strings = Decoder::new(field.clone()).strings(true, FIELD).ok()?;

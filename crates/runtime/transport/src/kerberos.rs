@@ -4,14 +4,14 @@
 //! restart. Tickets from a keytab stay in memory, and the library renews them when half of their
 //! lifetime has passed. Only a client contacts the KDC.
 
-mod library;
+mod gssapi_bindings;
 
 use crate::tls::{InvalidSecurityConfig, Refused};
+use gssapi_bindings::{Context, Gss};
 use keld_security::jaas::Login;
 use keld_security::kerberos::{CredentialSource, KerberosLogin, Keytab, ShortNameRules};
 use keld_security::sasl::gssapi::{Acceptor, GssError, GssapiClient, SecurityContext as _};
 use keld_types::ErrorCode;
-use library::{Context, Gss};
 use std::sync::Arc;
 use std::{env, fs, io, thread};
 use tokio::sync::{Mutex, oneshot};
@@ -42,8 +42,8 @@ impl KerberosService {
         Ok(Self { keytab, rules: Arc::new(rules) })
     }
 
-    /// Prepares the authentication of one client. This call and the context's first step read local
-    /// files.
+    /// Creates the GSS-API security context that authenticates one Kerberos client. Both this call
+    /// and the context's first step block on reading local files.
     pub fn acceptor(&self) -> Result<Acceptor, GssError> {
         let context = Box::new(server_context(Gss::load()?, &self.keytab)?);
         Ok(Acceptor { context, rules: Arc::clone(&self.rules) })
@@ -54,12 +54,13 @@ impl KerberosService {
 #[derive(Debug)]
 pub(crate) struct KerberosClient {
     service_name: String,
-    /// Locked by the thread that may be waiting for the KDC, so that a client has only one.
+    /// The client's Kerberos credential sources. The mutex is held while a ticket is requested, so
+    /// that at most one thread per client blocks on the KDC.
     sources: Arc<Mutex<Vec<CredentialSource>>>,
 }
 
 impl KerberosClient {
-    /// Checks a client's JAAS entry and loads the library.
+    /// Validates a client's Kerberos JAAS entry and loads the system's GSS-API library.
     pub(crate) fn new(login: &Login) -> Result<Self, InvalidSecurityConfig> {
         let KerberosLogin { sources, service_name, .. } = settings(login)?;
         let service_name = service_name.ok_or_else(|| {
@@ -111,8 +112,8 @@ fn settings(login: &Login) -> Result<KerberosLogin, InvalidSecurityConfig> {
     Ok(login)
 }
 
-/// Loads the library. Fails if `KRB5_CONFIG` names no readable file, which the library would treat
-/// as an empty configuration.
+/// Loads the Kerberos library. Fails if `KRB5_CONFIG` names no readable file, because the library
+/// would silently treat that as an empty configuration.
 fn library() -> Result<Gss, GssError> {
     if let Some(paths) = env::var_os("KRB5_CONFIG")
         && let Some(Err(error)) =
@@ -174,7 +175,8 @@ fn client_context(gss: Gss, source: &CredentialSource, target: &str) -> Result<C
     }
 }
 
-/// Adds the credentials, the service and the next step to the library's message.
+/// Extends the Kerberos library's `error` with the credential source that was used, the `target`
+/// service, and advice on how to fix the problem.
 fn explained(gss: Gss, source: &CredentialSource, target: &str, error: GssError) -> GssError {
     let origin = match source {
         CredentialSource::TicketCache { .. } => "the ticket cache".to_owned(),

@@ -100,7 +100,7 @@ fn variables_win_over_the_file() {
     assert_eq!(properties.get("log.dirs"), Some("/a"));
 }
 
-/// The TLS example of Apache's image, unchanged except for its files.
+/// Tests the TLS example of the Apache Kafka container image. Only its secret files are replaced.
 #[test]
 fn keystores_and_passwords_come_from_the_secrets_directory() {
     fn secrets(path: &Path) -> io::Result<Vec<u8>> {
@@ -180,7 +180,8 @@ fn bitnamis_users_and_certificates_are_taken() {
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// A node in the style of Apache's image, with a PLAINTEXT, an SSL and a SASL_SSL listener.
+/// The container environment variables of a test node in the style of the Apache Kafka image, with
+/// a PLAINTEXT, an SSL and a SASL_SSL listener.
 const SECURED: &str = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller \
     KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER \
     KAFKA_LISTENERS=PLAINTEXT://:9092,SSL://:9094,SASL_SSL://:9095,CONTROLLER://:9093 \

@@ -1,4 +1,4 @@
-//! Shop statistics, computed only from consumed records.
+//! The statistics of the web shop demo, computed only from consumed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

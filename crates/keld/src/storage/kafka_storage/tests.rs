@@ -1,4 +1,4 @@
-//! The tool on a simulated disk: output, exit codes, files.
+//! Tests the output, exit codes and files of `keld storage` on a simulated disk.
 
 use super::run;
 use keld_env::sim::{Process, Simulation};

@@ -153,7 +153,8 @@ impl SimDisk {
         shared.recording = Some(Recording { start, changes: Vec::new() });
     }
 
-    /// How many changes were recorded since [`Self::record`].
+    /// The number of changes to the simulated disk since recording was started with
+    /// [`Self::record`].
     pub fn recorded(&self) -> usize {
         self.shared().recording.as_ref().map_or(0, |recording| recording.changes.len())
     }

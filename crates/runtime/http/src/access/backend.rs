@@ -35,11 +35,13 @@ pub trait SecurityBackend: Send + Sync + Debug {
 /// The ways in which clients of a node can authenticate, beside client certificates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AuthenticationMethods {
-    /// A listener enables PLAIN or SCRAM.
+    /// Whether callers can authenticate with a password, which is the case if a listener enables
+    /// PLAIN or SCRAM.
     pub password: bool,
-    /// A listener enables OAUTHBEARER.
+    /// Whether callers can authenticate with an OAuth token, which is the case if a listener
+    /// enables OAUTHBEARER.
     pub token: bool,
-    /// A request without credentials may run as `User:ANONYMOUS`.
+    /// Whether a request without credentials may run as `User:ANONYMOUS`.
     pub anonymous: bool,
 }
 
@@ -84,7 +86,7 @@ pub enum Decision {
 /// An event for the audit log.
 #[derive(Clone, Copy, Debug)]
 pub enum SecurityEvent<'a> {
-    /// A caller authenticated.
+    /// A caller authenticated successfully.
     Login(Caller<'a>),
     /// A client sent invalid credentials.
     LoginFailed {
@@ -92,7 +94,7 @@ pub enum SecurityEvent<'a> {
         host: IpAddr,
         /// The endpoint that received the request.
         endpoint: Endpoint,
-        /// The cause, without secrets.
+        /// The reason why the login failed. It contains no secrets.
         reason: &'a str,
     },
     /// The ACLs allowed an action.
@@ -101,7 +103,7 @@ pub enum SecurityEvent<'a> {
     Denied(Caller<'a>, Action<'a>),
 }
 
-/// The backend of a process without users or ACLs.
+/// The `SecurityBackend` of a process without users or ACLs. Callers are anonymous.
 #[derive(Debug)]
 pub(super) struct Unsecured;
 

@@ -13,7 +13,7 @@ pub enum Endpoint {
     Connect,
     /// Metrics and health probes.
     Metrics,
-    /// The HTTP, OTLP and gRPC sources of pipes.
+    /// The endpoints on which pipes (built-in connectors) receive events over HTTP, OTLP and gRPC.
     Sources,
 }
 

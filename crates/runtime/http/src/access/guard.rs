@@ -31,7 +31,8 @@ pub struct HttpSecurity {
 
 impl HttpSecurity {
     /// Creates a node's HTTP access control. `hosts` are the node's host names. `controlled` lists
-    /// the endpoints that have access control, beside the console and the REST proxy.
+    /// the endpoints that authenticate callers and apply ACLs. The console and the REST proxy
+    /// always do, even if they are not listed.
     pub fn new(
         env: &Env,
         backend: Arc<dyn SecurityBackend>,
@@ -42,12 +43,13 @@ impl HttpSecurity {
         Self { verifier, hosts: hosts.into(), controlled: controlled.into() }
     }
 
-    /// For a process without users or ACLs: only the `Origin` and `Host` policy applies.
+    /// Creates HTTP access control without authentication or ACLs, for a process that has no users.
+    /// Only the `Origin` and `Host` headers are checked.
     pub fn unsecured(env: &Env) -> Self {
         Self::new(env, Arc::new(Unsecured), Vec::new(), Vec::new())
     }
 
-    /// The guard of one endpoint.
+    /// Creates the `Guard` that admits or rejects the HTTP requests of `endpoint`.
     pub fn guard(&self, endpoint: Endpoint) -> Guard {
         Guard {
             verifier: Arc::clone(&self.verifier),
@@ -61,7 +63,7 @@ impl HttpSecurity {
     }
 }
 
-/// Admits or rejects the requests of one endpoint. Cheap to clone.
+/// The access control of one HTTP endpoint, which admits or rejects each request. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Guard {
     verifier: Arc<Verifier>,
@@ -87,7 +89,8 @@ impl Guard {
         self.verifier.backend.methods()
     }
 
-    /// Runs every check of a request to a route with `rule`.
+    /// Admits or rejects an HTTP request: checks its origin, authenticates the caller, and applies
+    /// the route's access `rule`. Returns the caller's identity.
     pub async fn admit(&self, request: &Parts, rule: Rule) -> Result<Identity, Rejection> {
         let peer = Peer::of(request);
         if rule == Rule::Public {
@@ -113,8 +116,9 @@ impl Guard {
         Ok(identity)
     }
 
-    /// Applies only the `Origin` and `Host` policy, for a request that the service authenticates in
-    /// its own way, such as by a session cookie. `Host` is checked unless `needs_credentials`.
+    /// Checks only the `Origin` and `Host` headers, for a request that the service authenticates
+    /// itself, such as by a session cookie. The `Host` check is skipped if `needs_credentials` is
+    /// true, meaning that the service will require credentials.
     pub fn check_browser(&self, request: &Parts, needs_credentials: bool) -> Result<(), Rejection> {
         self.policy.check_origin(request)?;
         if needs_credentials { Ok(()) } else { self.policy.check_host(request) }

@@ -14,8 +14,9 @@ use super::endpoint::Endpoint;
 use super::rejection::Rejection;
 use super::verifier::{Proof, Verifier};
 
-/// The caller of an admitted request. Every check uses the ACLs of that moment, so an identity may
-/// be kept for a session.
+/// The caller of an HTTP request that passed access control. Each authorization check uses the
+/// current ACLs, so an `Identity` can be kept for a whole session without its permissions going
+/// stale.
 #[derive(Clone)]
 pub struct Identity {
     pub(super) verifier: Arc<Verifier>,
@@ -82,13 +83,15 @@ impl Identity {
         self.require_either(action, None)
     }
 
-    /// Like [`Self::allows`], for a resource that also has the ACLs of a `parent`. An ACL on either
-    /// allows the action, unless one on either denies it.
+    /// Like [`Self::allows`], for a resource that inherits ACLs from a parent resource. `parent` is
+    /// the action on that resource. An allow ACL on either resource permits the action, unless a
+    /// deny ACL on either forbids it.
     pub fn allows_either(&self, action: Action<'_>, parent: Option<Action<'_>>) -> bool {
         self.denied(action, parent).is_none()
     }
 
-    /// Like [`Self::require`], with the decision of [`Self::allows_either`].
+    /// Like [`Self::require`], for a resource that inherits ACLs from a parent resource. The ACLs
+    /// of both are combined as in [`Self::allows_either`].
     pub fn require_either(
         &self,
         action: Action<'_>,
@@ -119,7 +122,8 @@ impl Identity {
         Caller { principal: &self.principal, host: self.host, endpoint: self.endpoint }
     }
 
-    /// The action to report as denied, or `None` if the caller is authorized.
+    /// Checks `action` against the ACLs of its resource and of the optional `parent` resource.
+    /// Returns the action to report as denied, or `None` if the caller is authorized.
     fn denied<'a>(&self, action: Action<'a>, parent: Option<Action<'a>>) -> Option<Action<'a>> {
         if !self.is_restricted {
             return None;

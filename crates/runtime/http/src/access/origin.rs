@@ -18,7 +18,8 @@ const FETCH_SITE: &str = "sec-fetch-site";
 #[derive(Clone, Debug)]
 pub(super) struct OriginPolicy {
     pub(super) endpoint: Endpoint,
-    /// The node's host names, beside IP addresses and `localhost`.
+    /// The host names that the `Host` header may name. IP addresses and `localhost` are accepted
+    /// too.
     pub(super) hosts: Arc<[String]>,
     /// The origins of other sites that may send requests, such as `https://shop.example`.
     pub(super) origins: Arc<[String]>,
@@ -70,7 +71,8 @@ impl OriginPolicy {
     }
 }
 
-/// A header's value. One that is not ASCII counts as present and empty.
+/// Returns the value of the request header `name`. A value that is not ASCII is returned as an
+/// empty string, so that the header still counts as present.
 fn text(request: &Parts, name: impl header::AsHeaderName) -> Option<&str> {
     request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
@@ -94,7 +96,8 @@ fn is_address(name: &str) -> bool {
     name.parse::<IpAddr>().is_ok() || name == "localhost" || name.ends_with(".localhost")
 }
 
-/// Whether the user followed a link. The linking page cannot read the response.
+/// Whether the request is a browser navigation (a `GET` of a document), as when the user follows a
+/// link. The page that holds the link cannot read the response.
 fn is_link(request: &Parts) -> bool {
     request.method == Method::GET && text(request, "sec-fetch-dest") == Some("document")
 }

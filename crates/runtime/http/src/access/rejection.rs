@@ -28,7 +28,7 @@ pub enum Rejection {
          administrator for an ACL (keld acl)"
     )]
     Forbidden {
-        /// The caller.
+        /// The principal that was denied access.
         principal: Principal,
         /// The operation that the request needs.
         operation: AclOperation,
@@ -72,8 +72,9 @@ impl Rejection {
         }
     }
 
-    /// The headers of the response: `WWW-Authenticate` or `Retry-After`. A page with its own login
-    /// form leaves them out, because a browser would show its password dialog.
+    /// The headers of this rejection's HTTP response: `WWW-Authenticate` or `Retry-After`. A
+    /// service with its own login form should omit them, because `WWW-Authenticate` makes a browser
+    /// show its password dialog.
     pub fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
         match self {

@@ -5,20 +5,26 @@ use keld_security::acl::{AclOperation, Action, CLUSTER_NAME, ResourceType};
 /// The permission that a route requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// None, and credentials are ignored: health probes, static files and the login form.
+    /// The route requires no permission, and credentials are ignored. Used for health probes,
+    /// static files and the login form.
     Public,
-    /// Any admitted caller. The response is the same for all of them.
+    /// The route is open to any caller that the endpoint admits, and needs no ACL. Every caller
+    /// gets the same response.
     Authenticated,
-    /// Any admitted caller. The handler leaves out what the caller may not see.
+    /// The route is open to any caller that the endpoint admits. The handler omits from the
+    /// response whatever the caller is not authorized to see.
     Filtered,
-    /// This operation on the cluster, which the guard checks.
+    /// The route requires permission for this operation on the cluster. The `Guard` checks it
+    /// before the handler runs.
     Cluster(AclOperation),
-    /// This operation on the named topic, which the guard checks.
+    /// The route requires permission for this operation on the named topic. The `Guard` checks it
+    /// before the handler runs.
     Topic(AclOperation, &'static str),
-    /// This operation on the resource that the request names, which the handler checks with
-    /// [`Identity::require`](super::Identity::require).
+    /// The route requires permission for this operation on the resource that the request names. The
+    /// handler must check it with [`Identity::require`](super::Identity::require).
     Resource(AclOperation),
-    /// The handler sends Kafka requests as the caller, and the brokers check their ACLs.
+    /// The route has no permission check of its own. Its handler sends Kafka requests on behalf of
+    /// the caller, and the brokers check the caller's ACLs.
     Forwarded,
 }
 
@@ -31,7 +37,7 @@ pub struct Route<T = ()> {
     pub path: &'static str,
     /// The permission that the route requires.
     pub rule: Rule,
-    /// The handler.
+    /// The value that identifies the handler of this route.
     pub handler: T,
 }
 
@@ -72,12 +78,12 @@ impl<T> Route<T> {
     }
 }
 
-/// An action on the cluster.
+/// Builds the action to authorize for `operation` on the cluster resource.
 pub const fn on_cluster(operation: AclOperation) -> Action<'static> {
     Action { operation, resource_type: ResourceType::Cluster, name: CLUSTER_NAME }
 }
 
-/// An action on a topic.
+/// Builds the action to authorize for `operation` on the topic `name`.
 pub const fn on_topic(operation: AclOperation, name: &str) -> Action<'_> {
     Action { operation, resource_type: ResourceType::Topic, name }
 }

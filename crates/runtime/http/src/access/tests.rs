@@ -14,7 +14,7 @@ use keld_security::jwt::TokenOwner;
 use keld_security::sasl::scram::{ScramCredential, ScramHash};
 use keld_types::{Principal, base64};
 
-use super::throttle::{Throttle, WAITING_MAX};
+use super::login_throttle::{Throttle, WAITING_MAX};
 use super::{
     AclOperation, Action, AuthenticationError, AuthenticationMethods, Caller, Credentials,
     Decision, Endpoint, Guard, HttpSecurity, Rejection, Route, Rule, SecurityBackend,
@@ -55,7 +55,8 @@ impl SecurityBackend for Backend {
         Err(AuthenticationError("no rule applies".to_owned()))
     }
 
-    /// The resource's name is the decision.
+    /// Returns the decision that the resource's name spells out, such as `allow` or `deny`, so that
+    /// tests can choose it.
     fn authorize(&self, _caller: Caller<'_>, action: Action<'_>) -> Decision {
         match action.name {
             "allow" => Decision::Allowed,

@@ -18,8 +18,8 @@ use ring::digest;
 
 use super::backend::{AuthenticationError, SecurityBackend, StoredPassword};
 use super::credentials::Credentials;
+use super::login_throttle::Throttle;
 use super::rejection::Rejection;
-use super::throttle::Throttle;
 
 /// The maximum number of entries of each cache. A full cache drops an arbitrary entry.
 const CACHED_MAX: usize = 4096;
@@ -27,20 +27,22 @@ const CACHED_MAX: usize = 4096;
 /// How long a valid token is accepted without checking its signature again.
 const TOKEN_CACHE_TIME: Duration = Duration::from_secs(5);
 
-/// The iteration count with which the password of an unknown user is hashed.
+/// The iteration count with which the password of an unknown user is hashed, so that the response
+/// time does not reveal whether the user exists.
 const DECOY_ITERATIONS: NonZeroU32 = NonZeroU32::new(ITERATIONS_MIN).expect("above 0");
 
 /// The number of characters of a rejected user name that are logged.
 const LOGGED_NAME_CHARS: usize = 100;
 
-/// The evidence on which a caller was authenticated, which shows whether the login is still valid.
+/// How a caller was authenticated. It is kept to check later whether the login is still valid, for
+/// example after a password change.
 #[derive(Clone, Debug)]
 pub(super) enum Proof {
-    /// The stored password that matched.
+    /// The caller authenticated with a password. Holds the stored password that it matched.
     Password(StoredPassword),
-    /// A token that expires at this time, in Unix milliseconds.
+    /// The caller authenticated with a token that expires at `until_ms`, in Unix milliseconds.
     Token { until_ms: i64 },
-    /// A client certificate, or no credentials.
+    /// The caller was identified by its connection: by a TLS client certificate, or as anonymous.
     Connection,
 }
 
@@ -85,7 +87,8 @@ pub(super) struct Verifier {
     /// Wrong passwords, with the stored passwords that each did not match. They have their own
     /// cache, so that guesses cannot evict correct passwords.
     rejected: Cache<Vec<StoredPassword>>,
-    /// Valid tokens, with the time of their check.
+    /// A cache of the OAuth tokens that were found valid, with each token's owner and the time when
+    /// it was validated.
     tokens: Cache<(TokenOwner, Monotonic)>,
 }
 
@@ -102,7 +105,9 @@ impl Verifier {
         }
     }
 
-    /// Checks `credentials`. The outer error means that the check did not run.
+    /// Verifies the `credentials` of the client at `address`. `Ok` holds the outcome, whether the
+    /// credentials are valid or not. `Err` means that the request was rejected before they were
+    /// checked.
     pub(super) async fn verify(
         &self,
         credentials: &Credentials,

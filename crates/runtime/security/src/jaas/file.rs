@@ -18,10 +18,10 @@ pub const JAAS_PROPERTY: &str = "-Djava.security.auth.login.config=";
 /// The JVM option that names `krb5.conf`.
 pub const KRB5_CONF_PROPERTY: &str = "-Djava.security.krb5.conf=";
 
-/// The section that configures clients.
+/// The name of the JAAS file section that configures clients.
 pub const CLIENT_SECTION: &str = "KafkaClient";
 
-/// The section that configures listeners.
+/// The name of the JAAS file section that configures listeners.
 const SERVER_SECTION: &str = "KafkaServer";
 
 const OUTSIDE_SECTION: &str =
@@ -50,7 +50,7 @@ struct Entry {
 pub struct JvmProperties<'a> {
     /// The JVM command line, whose `-Dname=value` options define properties.
     pub options: &'a str,
-    /// The default of `user.home`.
+    /// The home directory that `${user.home}` expands to, unless the JVM options set that property.
     pub home: Option<&'a str>,
 }
 
@@ -138,7 +138,8 @@ impl JaasSections {
         self.sections.iter().any(|section| section.name.ends_with(SERVER_SECTION))
     }
 
-    /// The clients' entry of the login module `wanted`.
+    /// Returns the entry for the login module `wanted` from the `KafkaClient` section of the JAAS
+    /// file, if there is one.
     pub fn client_entry(
         &self,
         wanted: LoginModule,
@@ -162,14 +163,16 @@ impl JaasSections {
         self.entry(section, wanted, properties)
     }
 
-    /// Whether an entry refers to the JVM property `name`.
+    /// Whether any entry of the JAAS file contains `${name}`, a reference to the JVM property
+    /// `name`.
     pub fn refers_to(&self, name: &str) -> bool {
         let reference = format!("${{{name}}}");
         self.sections.iter().flat_map(|it| &it.entries).any(|it| it.text.contains(&reference))
     }
 
-    /// The first entry of `wanted`. If there is none, text that cannot be parsed is an error, because
-    /// it may be the entry that was meant.
+    /// Returns the first JAAS entry in `section` that uses the login module `wanted`. If there is
+    /// none, any text that could not be parsed is reported as an error, because it may be the
+    /// missing entry.
     fn entry(
         &self,
         section: Option<&Section>,
@@ -196,7 +199,8 @@ impl JaasSections {
 }
 
 impl Entry {
-    /// Appends text, without leading whitespace.
+    /// Appends `piece` to the JAAS entry's text. Whitespace at the very start of the entry is
+    /// dropped.
     fn push(&mut self, piece: &str) {
         self.text.push_str(if self.text.is_empty() { piece.trim_start() } else { piece });
     }
@@ -268,7 +272,8 @@ pub fn jvm_path<'a>(options: &'a str, property: &str) -> Option<&'a str> {
     Some(value.trim_start_matches(['=', '"', '\'']).trim_start_matches("file:"))
 }
 
-/// The text after the prefix `property`. As in Java, the last such option counts.
+/// Returns the value of the JVM option that starts with `property`, such as `-Dname=`, in the
+/// command line `options`. As in Java, the last occurrence wins.
 fn jvm_value<'a>(options: &'a str, property: &str) -> Option<&'a str> {
     let value = jvm_words(options).rev().find_map(|word| word.strip_prefix(property))?;
     Some(value.trim_start_matches(['"', '\'']))
@@ -278,7 +283,8 @@ fn jvm_value<'a>(options: &'a str, property: &str) -> Option<&'a str> {
 mod tests {
     use super::*;
 
-    /// The option `a` of the clients' PLAIN entry, or the error.
+    /// Parses the JAAS file `text` with the JVM options `options`. Returns the value of the option
+    /// named `a` in the client's PLAIN entry, or the error message.
     fn option(text: &str, options: &str) -> String {
         let properties = JvmProperties { options, home: Some("/home/anna") };
         match JaasSections::parse(text).client_entry(LoginModule::Plain, properties) {

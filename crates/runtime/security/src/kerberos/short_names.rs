@@ -35,7 +35,7 @@ struct Substitution {
     is_global: bool,
 }
 
-/// A malformed rule.
+/// A malformed rule in `sasl.kerberos.principal.to.local.rules`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("sasl.kerberos.principal.to.local.rules: invalid rule `{rule}`: {reason}")]
 pub struct InvalidShortNameRule {
@@ -57,18 +57,20 @@ pub enum ShortNameError {
     NoRule {
         /// The client's principal.
         principal: String,
-        /// The realm that `DEFAULT` applies to.
+        /// The default Kerberos realm, which is the only realm that the `DEFAULT` mapping rule
+        /// matches.
         default_realm: String,
     },
-    /// A rule's result still contains `/` or `@`.
+    /// The user name that a Kerberos mapping rule produced still contains `/` or `@`.
     #[error("rule `{rule}` gives the user name {name}, which must not contain / or @")]
     NotSimple {
         /// The rule's text.
         rule: String,
-        /// The rule's result.
+        /// The user name that the mapping rule produced.
         name: String,
     },
-    /// A `$` in this rule refers to no component or group.
+    /// This Kerberos mapping rule has a `$n` reference that matches no principal component or regex
+    /// group.
     #[error("rule `{0}` has a $ that refers to no component or group")]
     BadReference(String),
 }
@@ -164,8 +166,9 @@ impl Rule {
 }
 
 impl Substitution {
-    /// Substitutes as Java does. Unlike `Regex::replace_all`, that also replaces an empty match
-    /// directly after another match. Returns `None` if the replacement has a bad reference.
+    /// Applies the rule's `s/pattern/replacement/` substitution to `name` with Java's semantics.
+    /// Unlike `Regex::replace_all`, Java also replaces an empty match directly after another match.
+    /// Returns `None` if the replacement refers to a group that does not exist.
     fn apply(&self, name: &str) -> Option<String> {
         let (mut result, mut copied, mut from) = (String::new(), 0, 0);
         while let Some(groups) = self.pattern.captures_at(name, from) {

@@ -99,7 +99,7 @@ enum State {
         bare: String,
         nonce: String,
     },
-    /// SCRAM: awaiting the server's signature.
+    /// The client has sent its final SCRAM message and awaits the server's signature.
     Last {
         signature: Vec<u8>,
     },

@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 /// The bit that stands for "no security layer".
 const NO_LAYER: u8 = 1;
-/// The offer and the choice of no security layer, with the maximum message size of 0 that the RFC
-/// requires for it.
+/// The SASL GSSAPI message with which the server offers, and the client chooses, "no security
+/// layer". Its maximum message size is 0, as RFC 4752 requires in that case.
 const WITHOUT_LAYER: [u8; 4] = [NO_LAYER, 0, 0, 0];
 
 /// One side of a GSS-API security context.
@@ -45,7 +45,7 @@ pub trait SecurityContext: Send + Debug {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct GssError {
-    /// The cause.
+    /// A description of the Kerberos or GSSAPI failure.
     pub message: String,
     /// Whether no KDC was reachable, so that a retry may succeed.
     pub is_retriable: bool,
@@ -58,16 +58,17 @@ impl GssError {
     }
 }
 
-/// A listener's means to authenticate one Kerberos client.
+/// The security context and the name mapping rules with which a listener authenticates one Kerberos
+/// client.
 #[derive(Debug)]
 pub struct Acceptor {
-    /// A new context with the listener's keys.
+    /// A new GSS-API security context that holds the listener's Kerberos keys.
     pub context: Box<dyn SecurityContext>,
     /// The rules that map the client's principal to a user name.
     pub rules: Arc<ShortNameRules>,
 }
 
-/// The server side of the exchange.
+/// The server side of a SASL GSSAPI exchange.
 #[derive(Debug, Default)]
 pub(super) struct ServerExchange {
     acceptor: Option<Acceptor>,
@@ -103,7 +104,8 @@ impl ServerExchange {
 }
 
 impl Acceptor {
-    /// Checks the client's last message and returns its user name.
+    /// Validates `choice`, the client's final GSSAPI message in which it selects a security layer,
+    /// and returns the client's user name.
     fn user(&self, choice: &[u8]) -> Result<String, Denied> {
         let authorization_id = match choice {
             [layer, _, _, _, id @ ..] if layer & NO_LAYER != 0 => String::from_utf8_lossy(id),
@@ -136,7 +138,8 @@ pub struct GssapiClient {
 }
 
 impl GssapiClient {
-    /// Continues the exchange of `context`, whose first token the caller sends.
+    /// Creates the client side of a SASL GSSAPI exchange from the security `context`. The caller
+    /// sends the context's first token itself.
     pub fn new(context: Box<dyn SecurityContext>) -> Self {
         Self { context, has_chosen: false }
     }
@@ -162,7 +165,8 @@ impl GssapiClient {
 mod tests {
     use super::*;
 
-    /// An established context of `web/host@HOME` that protects nothing.
+    /// A fake GSS-API security context for tests. It is already established for the principal
+    /// `web/host@HOME`, and does not sign or encrypt messages.
     #[derive(Debug)]
     struct Established;
 

@@ -56,7 +56,7 @@ impl ScramHash {
         }
     }
 
-    /// The mechanism's ID in metadata records and requests.
+    /// The numeric ID of this SCRAM mechanism in Kafka's metadata records and requests.
     pub fn id(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -149,7 +149,7 @@ pub(super) struct ServerExchange {
 /// The server's state in a SCRAM exchange after it has processed the client's first message.
 #[derive(Debug)]
 struct AfterClientFirst {
-    /// The user that the client is authenticated as if its SCRAM proof turns out to be valid.
+    /// The identity that the client gets once its SCRAM proof has been verified.
     proven: AuthenticatedUser,
     /// The GS2 header, which the client repeats in its final message.
     header: String,

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A connection that has been idle for longer is not reused: a firewall may have dropped it silently.
+/// How long a pooled connection may be idle and still be reused. After that, a firewall may have
+/// dropped it silently.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of idle connections per server.

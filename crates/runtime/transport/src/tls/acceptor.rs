@@ -40,7 +40,8 @@ impl TlsAcceptor {
         Ok(Self { env: env.clone(), config: ReloadingConfig::new(env, options, http_config)? })
     }
 
-    /// Performs the handshake. The caller applies the timeout.
+    /// Performs the server side of a TLS handshake on `stream`. The caller must apply its own
+    /// timeout.
     pub async fn accept(&self, stream: Box<dyn Stream>) -> io::Result<TlsStream> {
         let config = self.config.get().await;
         let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;

@@ -31,7 +31,8 @@ impl TlsConnector {
         Ok(Self { config: ReloadingConfig::new(env, options, config)? })
     }
 
-    /// Performs the handshake with `address`. The caller applies the timeout.
+    /// Performs the client side of a TLS handshake on `stream`, which is connected to `address`.
+    /// The caller must apply its own timeout.
     pub async fn connect(
         &self,
         stream: Box<dyn Stream>,

@@ -21,8 +21,8 @@ static P521_SHA256: PeerAlgorithm = &Verification(alg_id::ECDSA_SHA256, &digest:
 static P521_SHA384: PeerAlgorithm = &Verification(alg_id::ECDSA_SHA384, &digest::SHA384);
 static P521_SHA512: PeerAlgorithm = &Verification(alg_id::ECDSA_SHA512, &digest::SHA512);
 
-/// The algorithms for certificates, and those of each handshake signature scheme. TLS 1.3 uses only
-/// the first algorithm of a scheme.
+/// The signature algorithms that TLS verification accepts: a list for certificates, and a list for
+/// each handshake signature scheme. TLS 1.3 uses only the first algorithm in a scheme's list.
 pub(super) static ALGORITHMS: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     all: &[
         builtin::ECDSA_P256_SHA256,

@@ -103,7 +103,7 @@ pub(super) fn describe(error: &rustls::Error) -> String {
     }
 }
 
-/// Describes a certificate's problem, as the end of a sentence about the certificate.
+/// Describes a certificate's problem as a phrase without a subject, such as "has expired".
 fn certificate_problem(reason: &CertificateError) -> String {
     match reason {
         // `BadSignature`: the issuer is a different CA with the same name.

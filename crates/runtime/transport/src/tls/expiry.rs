@@ -12,7 +12,8 @@ use keld_security::expiry::{CertificateExpiry, CertificateRole, StoreEntry};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-/// Lists a node's certificates. It decrypts a keystore again only after the file has changed.
+/// Lists a node's certificates for expiry monitoring. Results are cached, so a keystore is
+/// decrypted again only after its file has changed.
 #[derive(Default)]
 pub struct CertificateMonitor {
     stores: Mutex<Vec<MonitoredStores>>,
@@ -21,9 +22,10 @@ pub struct CertificateMonitor {
 /// A keystore and a truststore that are used together.
 struct MonitoredStores {
     options: SslOptions,
-    /// The files that were parsed last.
+    /// The keystore and truststore files as they were last parsed, kept to detect changes.
     files: Option<StoreFiles>,
-    /// The content of the last valid files, which stays in use if a reload fails.
+    /// The certificates from the last successful read of the files. They are kept if a reload
+    /// fails, because the node keeps using them.
     certificates: Vec<CertificateExpiry>,
     error: Option<InvalidSecurityConfig>,
 }
@@ -35,8 +37,9 @@ impl std::fmt::Debug for CertificateMonitor {
 }
 
 impl CertificateMonitor {
-    /// The entries of all stores that `config` uses, earliest expiry first. The system's CA bundle
-    /// is left out. Blocks while reading the files.
+    /// Lists the certificates and revocation lists in all keystores and truststores that `config`
+    /// uses, earliest expiry first. The system's CA bundle is left out. Blocks while reading the
+    /// files.
     pub fn entries(&self, disk: &dyn Disk, config: &NodeConfig) -> BTreeSet<StoreEntry> {
         let required = required_stores(config);
         // The pipes' stores need not exist until a pipe listens with TLS.
@@ -88,7 +91,8 @@ enum Side {
     Client,
 }
 
-/// The stores of the node's listeners and of its connections to other nodes.
+/// The keystore and truststore options of the node's listeners and of its connections to other
+/// nodes.
 fn required_stores(config: &NodeConfig) -> Vec<SslOptions> {
     let security = &config.protection;
     let kafka = security.listeners.values().map(|listener| &listener.ssl);
@@ -101,7 +105,8 @@ fn required_stores(config: &NodeConfig) -> Vec<SslOptions> {
     servers.chain(clients).collect()
 }
 
-/// The stores of `options` that one `side` of a connection uses, without the other options.
+/// Returns a copy of `options` with only the keystore and truststore that the given `side` (client
+/// or server) uses. A server uses its truststore only if it verifies client certificates.
 fn used(options: &SslOptions, side: Side) -> SslOptions {
     let verifies_peers = side == Side::Client || options.client_auth != ClientAuth::None;
     let truststore =

@@ -22,7 +22,7 @@ const KEY: &str = "ssl.keystore.key";
 /// The usable keys of a keystore, in file order. There is at least one.
 #[derive(Debug)]
 pub(super) struct Keystore {
-    /// The option that configures the keystore, for messages.
+    /// The name of the option that configures the keystore. Used in error messages.
     pub(super) source: String,
     pub(super) identities: Vec<Identity>,
 }
@@ -85,7 +85,8 @@ impl Keystore {
         Ok(Some(Self { source, identities }))
     }
 
-    /// Logs the local certificates that peers will reject.
+    /// Logs each of this node's own certificates that peers will reject, because it is not valid at
+    /// `now_ms` or has a weak signature.
     pub(super) fn log_problems(&self, now_ms: i64) {
         for own in self.identities.iter().filter_map(|identity| identity.chain().next()) {
             let subject = own.subject();
@@ -98,7 +99,8 @@ impl Keystore {
         }
     }
 
-    /// The first key that can sign with one of `schemes`, preferring those that `is_wanted`.
+    /// Chooses the keystore's first key that can sign with one of the TLS signature `schemes`,
+    /// preferring keys for which `is_wanted` returns true.
     fn choose(
         &self,
         schemes: &[SignatureScheme],

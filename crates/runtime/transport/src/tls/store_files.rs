@@ -14,7 +14,8 @@ pub(super) const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The first bytes of a JCEKS keystore.
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
-/// The first byte of a DER `SEQUENCE`. It is also the digit 0, with which a text may start.
+/// The first byte of a DER `SEQUENCE`. It is also the ASCII digit `0`, so a text file can start
+/// with it too.
 const DER_SEQUENCE: u8 = 0x30;
 
 /// The raw contents of the configured files.
@@ -22,23 +23,25 @@ const DER_SEQUENCE: u8 = 0x30;
 pub(super) struct StoreFiles {
     pub(super) keystore: Option<StoreFile>,
     pub(super) truststore: Option<StoreFile>,
-    /// The certificate revocation lists beside the truststore.
+    /// The file of certificate revocation lists that is stored next to the truststore, if there is
+    /// one.
     pub(super) revocation_lists: Option<StoreFile>,
 }
 
 /// The content of one file.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct StoreFile {
-    /// The option and path, for messages.
+    /// The name of the option that configures this file, and the file's path. Used in error
+    /// messages.
     pub(super) source: String,
     path: PathBuf,
     bytes: Vec<u8>,
 }
 
-/// The content of a file, by format.
+/// The content of a keystore or truststore file, tagged with its detected format.
 pub(super) enum Format<'a> {
     Jks(&'a [u8]),
-    /// PKCS#12, or a single certificate or revocation list.
+    /// A DER-encoded file: a PKCS#12 store, or a single certificate or revocation list.
     Der(&'a [u8]),
     Pem(String),
 }
@@ -96,13 +99,13 @@ impl StoreFile {
         }
     }
 
-    /// An error about this file.
+    /// Builds a configuration error that names this file and gives `reason`.
     pub(super) fn invalid(&self, reason: impl Display) -> InvalidSecurityConfig {
         invalid(&self.source, reason)
     }
 }
 
-/// An error about the option or file `source`.
+/// Builds a configuration error that names the option or file `source` and gives `reason`.
 pub(super) fn invalid(source: &str, reason: impl Display) -> InvalidSecurityConfig {
     InvalidSecurityConfig(format!("{source}: {reason}"))
 }

@@ -222,9 +222,9 @@ impl Stream for TlsStream {
         })
     }
 
-    /// Tells the underlying socket that the reader needs `bytes` more bytes of plaintext. That
-    /// count is a lower bound for the ciphertext, after subtracting what has already arrived of an
-    /// incomplete TLS record.
+    /// Hints that the reader needs `bytes` more bytes of plaintext. Ciphertext is at least as long,
+    /// so the hint is passed to the underlying socket, minus the bytes of an incomplete TLS record
+    /// that have already arrived.
     fn await_bytes(&mut self, bytes: usize) {
         self.inner.await_bytes(bytes.saturating_sub(self.records.begun()));
     }

@@ -27,18 +27,20 @@ pub(super) struct Truststore {
     /// The option that configures the truststore, for messages.
     pub(super) source: String,
     pub(super) certificates: Vec<CertificateDer<'static>>,
-    /// Newest first, because `webpki` uses the first list that covers a certificate.
+    /// The certificate revocation lists, sorted newest first because `webpki` uses the first list
+    /// that covers a certificate.
     pub(super) revocation_lists: Vec<RevocationList>,
 }
 
 /// A parsed CRL.
 #[derive(Debug)]
 pub(super) struct RevocationList {
-    /// The option or file that the list came from.
+    /// The option or file from which this certificate revocation list was read.
     pub(super) source: String,
     pub(super) der: Vec<u8>,
     pub(super) header: RevocationListHeader,
-    /// Set if `parsed` was made from a newer encoding of `der`.
+    /// The CRL re-encoded in the newer version that `webpki` requires, if `der` needed that.
+    /// `parsed` is then made from this encoding.
     pub(super) upgraded: Option<Upgraded>,
     pub(super) parsed: CertRevocationList<'static>,
 }

@@ -35,11 +35,12 @@ use webpki::{
 #[derive(Debug)]
 pub(super) struct PeerVerifier {
     truststore: Truststore,
-    /// The trusted certificates that are not revoked.
+    /// The TLS trust anchors: the truststore's certificates that are not revoked.
     anchors: Vec<TrustAnchor<'static>>,
-    /// The anchors that may sign certificates for other keys.
+    /// The trust anchors that are CAs, and so may sign certificates for keys other than their own.
     cas: Vec<TrustAnchor<'static>>,
-    /// The anchors' subjects. A Java client sends only a certificate that one of them issued.
+    /// The subject names of the trust anchors. A Java client sends its certificate only if one of
+    /// them is the issuer.
     subjects: Vec<DistinguishedName>,
     checks_host_names: bool,
     requires_client_certificate: bool,
@@ -53,8 +54,9 @@ struct PeerChain<'a> {
     intermediates: Vec<CertificateDer<'a>>,
 }
 
-/// Whether a CA in a verified chain restricts names. `webpki` applies such constraints only to
-/// subject alternative names, so the common name must not be trusted then.
+/// Whether a CA in a verified certificate chain has X.509 name constraints. `webpki` applies them
+/// only to subject alternative names, so if there are any, the common name must not be trusted as a
+/// host name.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NameConstraints {
     Absent,
@@ -155,9 +157,12 @@ impl PeerVerifier {
         Ok(if is_constrained { NameConstraints::Present } else { NameConstraints::Absent })
     }
 
-    /// `webpki` lets every anchor sign. A client whose own certificate is in the truststore could
-    /// then issue itself one for any principal. As in Java, it may only renew its certificate, with
-    /// the same subject and key.
+    /// Rejects a certificate path whose trust anchor is not a CA. `webpki` lets every anchor sign,
+    /// so a client whose own certificate is in the truststore could otherwise issue itself one for
+    /// any principal.
+    ///
+    /// As in Java, such an anchor may sign only its own renewal, which has the same subject and
+    /// key.
     fn check_anchor(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         let (anchor, leaf) = (path.anchor(), path.end_entity());
         let is_own = *anchor.subject == *leaf.subject()
@@ -169,7 +174,8 @@ impl PeerVerifier {
         }
     }
 
-    /// Converts the reason why no path was found into the error that helps the operator most.
+    /// Converts `webpki`'s error for a certificate chain that failed verification into the
+    /// `CertificateError` that is most useful to the operator.
     fn explain(&self, error: webpki::Error, chain: &PeerChain<'_>) -> CertificateError {
         use webpki::Error;
         match error {
@@ -190,7 +196,8 @@ impl PeerVerifier {
         }
     }
 
-    /// The first refused key or signature in the peer's chain or in its trusted issuer.
+    /// Returns the first weak key or signature algorithm in the peer's certificate chain or in its
+    /// trusted issuer, if there is one.
     fn weakness(&self, chain: &PeerChain<'_>) -> Option<WeakAlgorithm> {
         let sent: Vec<_> = chain.parsed_intermediates().chain([chain.leaf]).collect();
         let trusted = self.truststore.certificates.iter().filter_map(|der| Certificate::parse(der));
@@ -247,9 +254,11 @@ impl<'a> PeerChain<'a> {
     }
 }
 
-/// Whether a list revokes a certificate of the truststore, which `webpki` never checks. A
-/// self-signed certificate cannot be revoked, and may share its serial number with one that it
-/// issued.
+/// Whether one of the revocation `lists` revokes `certificate`, which is from the truststore.
+/// `webpki` never checks trusted certificates for revocation.
+///
+/// A self-signed certificate is never treated as revoked, because it may share its serial number
+/// with a certificate that it issued.
 fn is_listed(lists: &[RevocationList], certificate: &Certificate<'_>) -> bool {
     let revokes = |list: &RevocationList| {
         *DistinguishedName::in_sequence(list.parsed.issuer()).as_ref() == *certificate.issuer_der()
@@ -262,8 +271,9 @@ fn other(error: impl std::error::Error + Send + Sync + 'static) -> CertificateEr
     CertificateError::Other(OtherError(Arc::new(error)))
 }
 
-/// A signature algorithm that verifies the signature of an upgraded certificate or revocation list
-/// against the bytes that were signed.
+/// Wraps a signature algorithm for certificates and CRLs that were re-encoded in a newer X.509
+/// version for `webpki`. It verifies their signatures against the original bytes, which the issuer
+/// signed.
 #[derive(Debug)]
 struct OverSignedBytes<'a> {
     inner: PeerAlgorithm,
@@ -294,8 +304,9 @@ impl SignatureVerificationAlgorithm for OverSignedBytes<'_> {
     }
 }
 
-/// The key that must have signed the handshake. The functions of `rustls` that take the whole
-/// certificate reject version 1.
+/// Extracts the public key from the certificate `der`, to verify the handshake signature with. The
+/// `rustls` functions that take a whole certificate are not used, because they reject X.509 version
+/// 1.
 fn public_key<'a>(der: &'a [u8]) -> Result<SubjectPublicKeyInfoDer<'a>, CertificateError> {
     Ok(Certificate::parse(der).ok_or(CertificateError::BadEncoding)?.public_key().into())
 }

@@ -7,31 +7,31 @@ use std::time::Duration;
 /// The kinds of disk operation into which the simulator can inject a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskOperation {
-    /// Opening (and creating) a file.
+    /// The disk operation that opens or creates a file.
     Open,
-    /// Listing a directory.
+    /// The disk operation that lists a directory.
     List,
-    /// Querying a file's type or length, or the free space.
+    /// The disk operation that queries a file's type or length, or a volume's free space.
     Stat,
-    /// Creating directories.
+    /// The disk operation that creates directories.
     CreateDir,
     /// The disk operation that renames a file or directory.
     Rename,
-    /// Removing a file or directory.
+    /// The disk operation that removes a file or directory.
     Remove,
-    /// Syncing a directory.
+    /// The disk operation that syncs a directory.
     SyncDir,
     /// The disk operation that reads from a file.
     Read,
     /// The disk operation that writes to a file.
     Write,
-    /// Truncating a file.
+    /// The disk operation that truncates a file.
     Truncate,
     /// The disk operation that preallocates space for a file.
     Reserve,
-    /// Syncing a file.
+    /// The disk operation that syncs a file.
     Sync,
-    /// Syncing a whole volume.
+    /// The disk operation that syncs a whole volume.
     SyncVolume,
 }
 

@@ -23,7 +23,8 @@ impl TlsConnector {
     }
 }
 
-/// Checks only that the server has its certificate's private key, on which channel binding relies.
+/// A TLS verifier that accepts any server certificate. It still checks that the server holds the
+/// certificate's private key, because channel binding relies on that.
 #[derive(Debug)]
 struct AnyCertificate;
 

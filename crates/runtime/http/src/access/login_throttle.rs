@@ -13,30 +13,37 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use super::rejection::Rejection;
 
-/// The pause after a failed check, as a multiple of its duration. Failures so use a tenth of a core.
+/// The pause after a failed credential check, as a multiple of the check's duration. Failed logins
+/// can therefore use at most a tenth of a CPU core.
 const PAUSE_FACTOR: u32 = 9;
 
-/// The longest pause. A check takes longer than a ninth of this only if it waited for the CPU.
+/// The upper limit of the pause after a failed credential check. The pause is nine times the
+/// check's duration, so this limit is reached only if the check had to wait for the CPU.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The maximum number of waiting checks per address. A client may open this many connections at
-/// once before its password is cached.
+/// The maximum number of credential checks that may be queued for one client IP address. It is also
+/// how many connections a client can open at once before its password is cached.
 pub(super) const WAITING_MAX: usize = 256;
 
-/// The maximum number of addresses with waiting checks.
+/// The maximum number of client IP addresses that may have credential checks queued at the same
+/// time.
 const ADDRESSES_MAX: usize = 1024;
 
-/// The queue of credential checks.
+/// Runs credential checks one at a time and pauses after failures, to limit the CPU time that
+/// failed logins can use.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// A queue per address. Each waiting check holds a reference to its queue.
+    /// One queue of pending credential checks per client IP address. Each waiting check holds a
+    /// reference to its queue.
     addresses: Mutex<BTreeMap<IpAddr, Arc<AsyncMutex<()>>>>,
-    /// The earliest start of the next check. It is locked while a check runs.
+    /// The earliest time at which the next credential check may start. The mutex is held while a
+    /// check runs, so only one runs at a time.
     next_at: Arc<AsyncMutex<Monotonic>>,
 }
 
 impl Throttle {
-    /// Waits until the earlier checks of `address` have ended.
+    /// Waits until the earlier credential checks of the client at `address` have ended. Later ones
+    /// wait until the returned guard is dropped. Fails if too many are already queued.
     pub(super) async fn turn(&self, address: IpAddr) -> Result<OwnedMutexGuard<()>, Rejection> {
         Ok(self.queue(address).ok_or(Rejection::TooManyAttempts)?.lock_owned().await)
     }
@@ -51,7 +58,8 @@ impl Throttle {
         (Arc::strong_count(queue) <= WAITING_MAX).then(|| Arc::clone(queue))
     }
 
-    /// Runs `check`. Returns `None` if it panicked.
+    /// Runs the credential check `check` once the previous check, and any pause after a failure,
+    /// has ended. Returns `None` if it panicked.
     pub(super) async fn run<T: Send + 'static, E: Send + 'static>(
         &self,
         env: &Env,

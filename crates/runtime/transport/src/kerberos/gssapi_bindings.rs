@@ -24,10 +24,12 @@ const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 /// The bits of a major status that report an error. The others are informational.
 const ERROR_BITS: u32 = 0xffff_0000;
 const CONTINUE_NEEDED: u32 = 1;
-/// Mutual authentication, sequence checks and integrity, which RFC 4752 names.
+/// The GSS-API context flags that RFC 4752 specifies: mutual authentication, sequence checks and
+/// integrity.
 const CONTEXT_FLAGS: u32 = 2 | 8 | 32;
 const INDEFINITE: u32 = u32::MAX;
-/// The status types of `gss_display_status`.
+/// The `status_type` argument of `gss_display_status` for a major (generic GSS-API) status code.
+/// `MINOR_STATUS` is the one for a mechanism-specific code.
 const MAJOR_STATUS: c_int = 1;
 const MINOR_STATUS: c_int = 2;
 /// `KRB5_KDC_UNREACH` and `KRB5_REALM_CANT_RESOLVE`.
@@ -73,7 +75,8 @@ type Out = *mut Buffer<'static>;
 
 macro_rules! functions {
     ($($name:ident($($argument:ty),*);)*) => {
-        /// The library's functions. Each takes the minor status first and returns the major status.
+        /// Pointers to the functions of the GSS-API library. Each takes the GSS-API minor status as
+        /// its first argument and returns the major status.
         struct Functions {
             $($name: unsafe extern "C" fn(Status, $($argument),*) -> u32,)*
             _library: Library,
@@ -112,7 +115,7 @@ functions! {
     gss_delete_sec_context(*mut Raw, Unused);
 }
 
-/// The loaded library.
+/// A handle to the loaded GSS-API (Kerberos) library.
 #[derive(Clone, Copy)]
 pub(super) struct Gss(&'static Functions);
 
@@ -123,7 +126,8 @@ enum Usage {
     Accept = 2,
 }
 
-/// An owned handle of the library. Null until a call fills it.
+/// An owned handle to an object of the GSS-API library, such as a name or credentials. It is null
+/// until a library call fills it.
 struct Handle {
     gss: Gss,
     raw: Raw,
@@ -140,21 +144,22 @@ enum HandleKind {
 // SAFETY: handles are not tied to a thread, and `Handle` is not `Sync`.
 unsafe impl Send for Handle {}
 
-/// A buffer that the library fills and owns.
+/// A buffer that the GSS-API library allocates and fills.
 struct Output(Gss, Buffer<'static>);
 
 /// A Kerberos security context, of a client or a server.
 pub(super) struct Context {
     handle: Handle,
     credentials: Handle,
-    /// The server's name. `None` on the server's side.
+    /// The GSS-API name of the server that a client context authenticates to. `None` in a server
+    /// context.
     target: Option<Handle>,
     client_principal: Option<String>,
     is_established: bool,
 }
 
 impl Gss {
-    /// Loads the library, or returns the one that is already loaded.
+    /// Loads the system's GSS-API (Kerberos) library, or returns the one that is already loaded.
     pub(super) fn load() -> Result<Self, GssError> {
         static LOADED: OnceLock<Functions> = OnceLock::new();
         if let Some(functions) = LOADED.get() {
@@ -253,7 +258,8 @@ impl Gss {
         String::from_utf8(text.to_vec()).map_err(|_| GssError::new("a principal is not UTF-8"))
     }
 
-    /// Runs a library call and returns its major status, or the library's message for an error.
+    /// Runs a GSS-API library call and returns its major status. If the call fails, the error holds
+    /// the library's message.
     fn call(self, function: impl FnOnce(Status) -> u32) -> Result<u32, GssError> {
         let mut minor = 0;
         let major = function(&mut minor);

@@ -23,8 +23,9 @@ const ATTEMPTS_MAX: u32 = 3;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// The longest `Retry-After` for which an operation waits. During a longer one, operations fail
-/// without a request, so that the caller can report the delay.
+/// The longest `Retry-After` delay from the object store that an operation waits out. If the delay
+/// is longer, operations fail immediately without sending a request, so that the caller can report
+/// it.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The longest `Retry-After` that is honoured, in seconds.
@@ -36,7 +37,8 @@ pub(crate) struct StoreHttp {
     pub(crate) client: HttpClient,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) limits: RequestLimits,
-    /// The second on the monotonic clock at which the store accepts requests again.
+    /// The time until which requests are paused because the object store sent `Retry-After`, in
+    /// seconds on the monotonic clock.
     pub(crate) paused_until: Arc<AtomicU64>,
 }
 
