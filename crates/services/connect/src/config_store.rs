@@ -25,7 +25,8 @@ pub enum StoreError {
     /// The change is invalid, or the requester may not make it.
     #[error(transparent)]
     Rejected(#[from] ChangeError),
-    /// Other writers kept changing `__keld_pipes`.
+    /// The change was not stored, because every attempt conflicted with another writer of
+    /// `__keld_pipes`.
     #[error("the change conflicted with too many concurrent changes: try again")]
     Conflict,
     /// The cluster could not be read or written.

@@ -29,7 +29,7 @@ pub(crate) struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// The dead letter for a record that its topic does not accept.
+    /// Creates the dead-letter entry for a record that its output topic rejects for `reason`.
     pub(crate) fn rejected(record: ProducerRecord, reason: String) -> Self {
         let item = Item {
             topic: record.topic.to_string(),

@@ -47,7 +47,8 @@ const LIMITS_AGE_MAX: Duration = Duration::from_secs(1);
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 
-/// The configs that the new target of a topic-to-topic pipe takes from its input topic.
+/// The topic configs that a topic-to-topic pipe copies from its input topic when it creates its
+/// output topic.
 const INHERITED_CONFIGS: [&str; 4] =
     ["cleanup.policy", "retention.ms", "min.insync.replicas", MAX_MESSAGE_BYTES];
 
@@ -227,7 +228,8 @@ impl Topics {
         }
     }
 
-    /// Creates a topic that the pipe's owner may write to and create. Returns false if it exists.
+    /// Creates the topic `new` after checking that the pipe's owner has `WRITE` and `CREATE` on it.
+    /// Returns false if the topic already exists, in which case only `WRITE` is checked.
     async fn create_as_owner(&self, new: NewTopic) -> Result<bool, String> {
         let (client, topic) = (self.admin.client(), new.name.clone());
         self.permissions.check_new_output(topic.as_str())?;

@@ -22,9 +22,11 @@ pub trait PipeAuthorizer: Send + Sync + Debug {
 #[derive(Debug, Default)]
 pub(crate) struct OwnerPermissions {
     authorizer: Option<Arc<dyn PipeAuthorizer>>,
-    /// The owner, then the editors.
+    /// The users whose ACLs limit the pipe, each with its host: first the owner, then the other
+    /// users who have changed the pipe.
     users: Vec<(Principal, IpAddr)>,
-    /// The topics that the pipe has tried to write to, which its settings need not name.
+    /// The topics that the pipe has tried to write to. They can include topics that its settings do
+    /// not name.
     written: Mutex<BTreeSet<String>>,
 }
 

@@ -36,7 +36,8 @@ pub(crate) struct PipeContext {
     pub(crate) end: CancellationToken,
 }
 
-/// Reports a stall while a consumer is not a member of its group. Its polls just return nothing.
+/// Reports a stall in the pipe's status while its consumer has not joined the group. Polling alone
+/// would not show this, because it just returns no records.
 pub(crate) struct GroupWait {
     report: Arc<StatusReporter>,
     wait: Option<Wait>,
@@ -50,7 +51,8 @@ impl GroupWait {
         Self { report: Arc::clone(report), wait: Some(report.wait_for(Self::COORDINATOR)) }
     }
 
-    /// Call after each poll.
+    /// Starts the stall timer if `consumer` is not a member of its group, and clears it once the
+    /// consumer has joined. Call it after each poll.
     pub(crate) fn update(&mut self, consumer: &Consumer) {
         if consumer.member_id().is_some_and(|id| !id.is_empty()) {
             self.wait = None;

@@ -24,7 +24,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of attempts to commit a transaction when the request gets no response.
 const COMMIT_ATTEMPTS_MAX: u32 = 5;
 
-/// The dependency that a stall report names while a pipe initializes its transactional ID.
+/// The text that follows "waiting for" in the pipe's status if the initialization of its
+/// transactional ID stalls.
 const COORDINATOR: &str = "the transaction coordinator; if topic __transaction_state does not \
     exist, check that transaction.state.log.replication.factor does not exceed the number of brokers";
 
@@ -37,7 +38,7 @@ pub(crate) type AbortedRecord = (ProducerRecord, Option<String>);
 /// Writes a pipe's records in transactions. After an error the pipe must restart.
 #[derive(Debug)]
 pub(crate) struct PipeTransactions {
-    /// `None` only during `drop`.
+    /// The transactional producer. It is `None` only while `drop` closes it.
     producer: Option<TransactionalProducer>,
     /// An environment whose spawned tasks outlive the pipe, so that the producer can be closed
     /// after the pipe stops.

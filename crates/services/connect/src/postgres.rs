@@ -20,8 +20,9 @@ use self::wire::{Incoming, MessageStream, TIMEOUT, malformed, server_error, with
 /// The SQLSTATE of a missing privilege.
 pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
-/// Overrides defaults of the database that could round floats, change the text of `bytea` values,
-/// make the signs of an interval ambiguous, or make a backslash special in a string literal.
+/// The SQL that sets a session's output and string formats. It overrides database defaults that
+/// could round floats, change the text of `bytea` values, make the signs of an interval ambiguous,
+/// or make a backslash special in a string literal.
 const SESSION_SETTINGS: &str = "SET extra_float_digits = 3; SET bytea_output = hex; \
     SET intervalstyle = postgres; SET standard_conforming_strings = on";
 

@@ -47,7 +47,7 @@ pub struct PostgresPipe {
 }
 
 impl PostgresPipe {
-    /// Returns `None` if `pipe` has another source or sink.
+    /// Wraps a pipe that has a `postgres` source or sink. Returns `None` for any other pipe.
     pub fn of(pipe: &Pipe) -> Option<Self> {
         let (options, from) = match &pipe.way {
             _ if pipe.kind().name != "postgres" => return None,

@@ -122,7 +122,8 @@ fn requester(caller: &Identity) -> Requester {
     }
 }
 
-/// Reads a request's body, and rejects a dry run of a change.
+/// Reads the body of a Connect REST request. Fails if a request that changes something asks for a
+/// dry run, which is not supported.
 async fn checked_body(head: &Parts, handler: Handler, body: Body) -> Result<Vec<u8>, RestError> {
     let body = read_body(body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| RestError::invalid(error.to_string()))?;
@@ -134,7 +135,7 @@ async fn checked_body(head: &Parts, handler: Handler, body: Body) -> Result<Vec<
     Ok(body)
 }
 
-/// An admitted request of the Connect REST API.
+/// A request of the Connect REST API that has passed access control.
 struct Call<'a> {
     about: &'a ConnectServerInfo,
     parameters: &'a [&'a str],

@@ -40,8 +40,9 @@ impl SinkPositions {
         self.committed.retain(|partition, _| !partitions.contains(partition));
     }
 
-    /// Selects the consumer's `positions` that are ahead of the committed offset although every
-    /// received record is committed. They keep the metadata of the last commit.
+    /// Returns those of the consumer's `positions` that can be committed to skip offsets without
+    /// records, such as transaction markers. A position qualifies if it is ahead of the committed
+    /// offset and every received record is committed. It keeps the metadata of the last commit.
     pub(crate) fn skippable(&self, positions: Offsets) -> Offsets {
         let skippable = positions.into_iter().filter_map(|(partition, position)| {
             let committed = self.committed.get(&partition)?;

@@ -24,7 +24,8 @@ pub(crate) const TOPIC: &str = "__keld_pipe_positions";
 /// The backoff while another pipe's transaction is open.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// The coordinator aborts a source's transaction that stays open longer.
+/// The timeout of a source's Kafka transactions, after which the transaction coordinator aborts
+/// them.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes a source's records and its read positions in the input (source offsets) to Kafka in one

@@ -21,20 +21,24 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a pipe may wait for the cluster before its status reports a stall.
 const CLUSTER_STALL: Duration = Duration::from_secs(20);
 
-/// The same for its destination, whose large writes may be slow.
+/// How long a sink may wait for its destination before the pipe's status reports a stall. It allows
+/// for large writes, which may be slow.
 const DESTINATION_STALL: Duration = Duration::from_secs(60);
 
 /// The minimum time for which a restarted pipe that has written nothing still reports its error.
 const PROBATION_MIN: Duration = Duration::from_secs(5);
 
-/// An attempt that lasted longer than any timeout was healthy until shortly before it failed.
+/// An upper bound on the timeouts inside a pipe. A run that failed after more than this time was
+/// healthy until shortly before, so its duration does not extend how long the restarted pipe
+/// reports the error.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The status of one pipe on this node.
 #[derive(Debug)]
 pub(crate) struct StatusReporter {
     clock: Arc<dyn Clock>,
-    /// Redacts its URLs in messages. `None` if the pipe cannot be parsed.
+    /// The pipe's configuration, used to redact its URLs in status messages. `None` if the
+    /// configuration cannot be parsed.
     pipe: Option<Arc<Pipe>>,
     status: Mutex<Status>,
     progress: Mutex<Progress>,
@@ -45,15 +49,18 @@ pub(crate) struct StatusReporter {
     news: Arc<Notify>,
 }
 
-/// The reasons to report a pipe as failed although its task is running.
+/// Tracks the last error and the stalled calls of a pipe. Either makes its status `failed` although
+/// its task is running.
 #[derive(Debug, Default)]
 struct Progress {
     /// The error of the last attempt, which is reported until the next one makes progress.
     last_error: Option<Problem>,
-    /// When an attempt without progress or failure counts as healthy.
+    /// The time from which a restarted pipe counts as healthy if it has neither made progress nor
+    /// failed again.
     probation_end: Monotonic,
     last_attempt: Duration,
-    /// The calls in flight, by the time at which each counts as stalled and a unique number.
+    /// The pipe's calls in flight. The key is the time at which the call counts as stalled, plus a
+    /// unique number.
     waits: BTreeMap<(Monotonic, u64), Stall>,
     waits_started: u64,
 }
@@ -94,9 +101,12 @@ impl Progress {
         self.last_error.clone().filter(|_| now < self.probation_end).or(stalled)
     }
 
-    /// Records an attempt that failed after `ran` and is repeated at `restart`. A fault that takes
-    /// a timeout to show makes consecutive attempts last equally long, so the next attempt must
-    /// outlast the shorter of the last two.
+    /// Records that a run of the pipe failed after the duration `ran`, and that the pipe restarts
+    /// at `restart`.
+    ///
+    /// A fault that shows only after a timeout makes consecutive runs last equally long. So a new
+    /// run without progress counts as healthy only once it has outlasted the shorter of the last
+    /// two.
     fn failed(&mut self, error: Problem, ran: Duration, restart: Monotonic) {
         let ran = if ran > TIMEOUT_MAX { Duration::ZERO } else { ran };
         let expected = ran.min(std::mem::replace(&mut self.last_attempt, ran));
@@ -160,12 +170,14 @@ impl StatusReporter {
         self.is("failed", reason);
     }
 
-    /// Starts a wait for the cluster. `awaited` completes the sentence "waiting for".
+    /// Starts timing a call to the cluster, so that the pipe's status reports a stall if it takes
+    /// too long. `awaited` is the text that follows "waiting for" in that report.
     pub(crate) fn wait_for(self: &Arc<Self>, awaited: &'static str) -> Wait {
         self.start_wait(awaited, CLUSTER_STALL)
     }
 
-    /// Starts a wait for the destination of a sink.
+    /// Starts timing a call to a sink's destination, so that the pipe's status reports a stall if
+    /// it takes too long.
     pub(crate) fn wait_for_destination(self: &Arc<Self>) -> Wait {
         self.start_wait("the sink's destination to respond", DESTINATION_STALL)
     }
@@ -220,8 +232,8 @@ impl StatusReporter {
         self.news.notify_one();
     }
 
-    /// Adds `counts` to the event counts that the pipe's status reports. A written record ends a
-    /// failure.
+    /// Adds `counts` to the event counts that the pipe's status reports. If a record was written,
+    /// the status stops reporting the previous run's error.
     pub(crate) fn count(&self, counts: BTreeMap<String, Counts>) {
         let has_written = counts.values().any(|it| it.written + it.errors > 0);
         let mut status = self.lock();
@@ -244,7 +256,7 @@ impl StatusReporter {
 pub(crate) struct StatusPublisher {
     client: Client,
     producer: Producer,
-    /// The worker's name.
+    /// The name of this worker, under which its pipe statuses are published.
     place: String,
     told: BTreeMap<String, Status>,
 }

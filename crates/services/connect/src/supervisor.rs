@@ -104,7 +104,8 @@ fn has_listeners(job: &PipeContext) -> bool {
     kind.settings.iter().any(|setting| setting.name == "listen")
 }
 
-/// Returns the error if the pipe failed, or `None` if it was cancelled.
+/// Runs a pipe once, without restarting it. Returns the error if the pipe failed, or `None` if it
+/// was cancelled.
 async fn once(job: &PipeContext) -> Option<String> {
     let pipe = match job.end.run_until_cancelled(with_topic_schema(job)).await? {
         Ok(pipe) => pipe.map_or_else(|| Arc::clone(&job.pipe), Arc::new),

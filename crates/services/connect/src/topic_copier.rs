@@ -35,7 +35,8 @@ pub(crate) const KIND: Kind = Kind {
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the open transaction of a lost node can hold up the node that takes over.
+/// The timeout of the pipe's Kafka transactions. It bounds how long a failed node's open
+/// transaction can block the node that takes over.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct TopicCopier<'a> {
@@ -197,8 +198,9 @@ impl TopicCopier<'_> {
         })
     }
 
-    /// A key selects the partition. Records without one follow their input partition, which keeps
-    /// their order.
+    /// Builds the output record for `item`, which was consumed from the partition `input`. A keyed
+    /// record is partitioned by its key. A record without a key goes to `input` modulo the
+    /// partition count, which preserves the order of such records.
     fn output(&self, topic: TopicName, item: Item, input: PartitionIndex) -> ProducerRecord {
         let partition = item.key.is_none().then(|| {
             let count = self.job.place.client.metadata().topics.get(&topic)?.partitions.len();

@@ -57,12 +57,12 @@ pub enum ChangeError {
     /// The settings are invalid. The message suggests a correction.
     #[error(transparent)]
     InvalidConfig(#[from] ConfigError),
-    /// The new event classes lack one that a pipe uses.
+    /// The change would remove an event class that a pipe still uses.
     #[error("pipe {pipe}: {error}")]
     ClassInUse {
         /// The pipe's name.
         pipe: String,
-        /// The error that the pipe would have.
+        /// The configuration error that the pipe would have after the change.
         error: ConfigError,
     },
 }
@@ -92,14 +92,14 @@ pub enum ConfigError {
     /// A setting, source, sink or class does not exist.
     #[error("unknown {what} {name}: {hint}")]
     Unknown {
-        /// `setting`, `source`, `sink` or `class`.
+        /// The kind of the unknown name: `setting`, `source`, `sink` or `class`.
         what: &'static str,
         /// The unknown name.
         name: String,
-        /// A similar name, or the valid ones.
+        /// A hint for the user: the most similar valid name, or a list of all valid names.
         hint: String,
     },
-    /// A setting belongs to another kind of pipe.
+    /// The named setting does not apply to this kind of pipe.
     #[error("setting {0} does not apply to this kind of pipe")]
     NotApplicable(String),
     /// A required setting is absent.
@@ -115,7 +115,7 @@ pub enum ConfigError {
     InvalidValue {
         /// The setting's name.
         key: String,
-        /// The value, which is not a secret.
+        /// The invalid value. It is never a secret, so it is safe to show.
         value: String,
         /// The valid values, as in `must be one of a, b`.
         expected: String,
@@ -125,33 +125,36 @@ pub enum ConfigError {
     InvalidSetting {
         /// The setting's name.
         key: String,
-        /// The cause and its correction.
+        /// Why the setting is invalid, and how to correct it.
         reason: String,
     },
     /// A setting or transform names an invalid or internal topic.
     #[error("{key}={topic}: {reason}")]
     InvalidTopic {
-        /// The setting or transform.
+        /// The setting or transform that names the invalid topic.
         key: &'static str,
         /// The topic's name.
         topic: String,
-        /// The cause.
+        /// Why the topic name is invalid.
         reason: String,
     },
-    /// A pipe has `convert` and a sink that decodes values itself.
+    /// The pipe has both a `convert` transform and a sink. That is invalid, because sinks decode
+    /// values by their schemas themselves.
     #[error(
         "`convert` is for pipes with a source or a target topic: sinks decode values by their schemas"
     )]
     ConvertInSink,
-    /// There are too many steps or classes.
+    /// The configuration has too many transforms or event classes.
     #[error("at most {max} {what} are allowed")]
     TooMany {
-        /// `steps` or `classes`.
+        /// The kind of item that exceeds the limit: `steps` (transforms) or `classes` (event
+        /// classes).
         what: &'static str,
-        /// The limit.
+        /// The maximum number of transforms or event classes.
         max: usize,
     },
-    /// A class setting's name has no class.
+    /// The name of an event class setting lacks the class prefix, as in `acks` instead of
+    /// `critical.acks`.
     #[error("{0} is not a class setting: write CLASS.SETTING, such as critical.acks")]
     NotClassSetting(String),
     /// Two classes list the same log level.
@@ -159,7 +162,7 @@ pub enum ConfigError {
     LevelConflict {
         /// The log level.
         level: String,
-        /// The two classes.
+        /// The names of the two event classes that list the same log level.
         classes: [String; 2],
     },
     /// The records of a topic-to-topic pipe would come back to it.
@@ -167,7 +170,7 @@ pub enum ConfigError {
         "records of topic {topic} would loop back to it through {pipes}: write to another topic"
     )]
     Loop {
-        /// The input topic that the records would reach.
+        /// The input topic that the pipe's own output would loop back to.
         topic: String,
         /// The pipes of the loop, comma separated.
         pipes: String,
@@ -185,13 +188,15 @@ pub enum RecordError {
     /// The source could not parse the record. Holds the location and the cause.
     #[error("{0}")]
     Unparsed(String),
-    /// A transform needs JSON. Holds the parser's message.
+    /// A transform needs a JSON value, but the record's value is not valid JSON. Holds the parser's
+    /// message.
     #[error("the value is not valid JSON: {0}")]
     NotJson(String),
-    /// A transform needs a value.
+    /// A transform needs the record's value, but the record is a tombstone.
     #[error("the record is a tombstone and has no value")]
     Tombstone,
-    /// A field cannot be set, because its path leads through a value of another type.
+    /// A transform cannot set a nested field, because a value on the path to it has the wrong JSON
+    /// type.
     #[error("{0}")]
     Path(String),
     /// The expression of `compute` fails on the record's values.
@@ -202,10 +207,10 @@ pub enum RecordError {
     KeyNotFound {
         /// The lookup topic.
         topic: String,
-        /// The key as JSON.
+        /// The key that the lookup table lacks, as JSON.
         key: String,
     },
-    /// The subject of `convert` has no schema.
+    /// The Schema Registry subject that the `convert` transform names has no schema.
     #[error("subject {0} has no schema")]
     NoSchema(String),
     /// A CSV cell does not have the type of its field in the schema.
@@ -213,7 +218,7 @@ pub enum RecordError {
     Cell {
         /// The column's name.
         column: String,
-        /// The cell and the expected type.
+        /// The cell's text, and the type that the schema expects.
         reason: String,
     },
     /// The value does not match its schema.
@@ -221,7 +226,7 @@ pub enum RecordError {
     Schema {
         /// The schema's id.
         id: i32,
-        /// The field and the mismatch.
+        /// Which field does not match the schema, and how.
         reason: String,
     },
 }
@@ -230,7 +235,7 @@ pub enum RecordError {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{stage}: {error}")]
 pub struct StageError {
-    /// `source`, or a transform's setting such as `step.2`.
+    /// The pipe stage that failed: `source`, or the name of a transform's setting such as `step.2`.
     pub stage: String,
     /// The cause.
     pub error: RecordError,
@@ -250,10 +255,10 @@ pub struct LookupTablesFull {
 /// The reason why a record of `__keld_pipes` is skipped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnreadableRecord {
-    /// The key is not of this release.
+    /// This Keld release does not know the record's key. Holds the key.
     #[error("{0}: unknown record type")]
     UnknownKey(String),
-    /// The value is not the JSON that its key requires.
+    /// The record's value is not valid JSON for the record type that its key names.
     #[error("{key}: {reason}")]
     Malformed {
         /// The record's key.

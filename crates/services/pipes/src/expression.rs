@@ -18,7 +18,8 @@ use serde_json::Value;
 pub(crate) use self::parser::parse_assignment;
 use crate::pipe_record::{Item, Payload, lossless_text};
 
-/// The maximum number of digits of a number, and of the zeros that its exponent stands for.
+/// The maximum number of digits of a number in an expression. The magnitude of its exponent has the
+/// same limit.
 const DIGITS_MAX: u64 = 1000;
 
 /// The significant digits of a quotient that is not exact, as in IEEE 754's decimal128.
@@ -214,7 +215,8 @@ impl Expression {
 }
 
 impl Operator {
-    /// `right` is evaluated only if needed, so that `and` can guard a division.
+    /// Applies this binary operator. `right` is evaluated only if needed, so that `and` can guard
+    /// against a division by zero.
     fn apply(
         self,
         left: &Scalar,
@@ -257,7 +259,8 @@ impl Operator {
 }
 
 impl Function {
-    /// The parser has checked the number of `arguments`.
+    /// Evaluates this function with `arguments` on the record `item`. The parser has already
+    /// checked the number of arguments.
     fn call(self, arguments: &[Expression], item: &Item) -> Result<Scalar, String> {
         let argument = |at: usize| arguments.get(at).map(|it| it.evaluate(item)).transpose();
         let mut values = arguments.iter().map(|it| it.evaluate(item));

@@ -19,7 +19,7 @@ use crate::log_event::Event;
 /// The maximum nesting depth of the values in an OTLP log record, which bounds stack use.
 const DEPTH_MAX: usize = 50;
 
-/// The resource and instrumentation scope of a log record.
+/// The OpenTelemetry resource and instrumentation scope that an OTLP log record comes from.
 #[derive(Clone, Default)]
 struct Origin {
     service: String,

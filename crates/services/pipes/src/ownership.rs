@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 /// The pipe setting with which an administrator names the owner, as in `keld.owner=User:alice`.
 pub const OWNER_SETTING: &str = "keld.owner";
 
-/// The headers that the broker's `pipe_writer.rs` sets, after it has removed the client's own.
+/// The record header that names the principal who wrote a pipe's record. The broker's
+/// `pipe_writer.rs` sets it and the other `keld.writer.*` headers, after it has removed any that
+/// the client sent.
 const PRINCIPAL_HEADER: &[u8] = b"keld.writer.principal";
 const HOST_HEADER: &[u8] = b"keld.writer.host";
 const GROUP_HEADER: &[u8] = b"keld.writer.group";
@@ -36,8 +38,8 @@ impl Owner {
         Self { principal: principal.to_string(), groups: principal.groups().to_vec(), host }
     }
 
-    /// The user that the setting `keld.owner` names. Its pipe runs on the node, so it has the
-    /// loopback address.
+    /// Creates the owner that the setting `keld.owner` names. Its host for ACL checks is the
+    /// loopback address, because the pipe runs on the node itself.
     pub(crate) fn named(principal: &str) -> Self {
         let host = Ipv4Addr::LOCALHOST.into();
         Self { principal: principal.to_owned(), groups: Vec::new(), host }
@@ -87,8 +89,9 @@ impl Requester {
 pub struct Ownership {
     /// The user who declared the pipe, or whom an administrator named.
     pub owner: Owner,
-    /// Other users, except administrators, who have written the pipe's record since. The broker
-    /// cannot tell a pause from new settings under a forged owner, so their permissions apply too.
+    /// The other non-administrator users who have written the pipe's record since its owner was
+    /// set. Their ACLs limit the pipe too, because the broker cannot tell a harmless pause from new
+    /// settings with a forged owner.
     pub editors: Vec<Owner>,
 }
 
@@ -98,8 +101,11 @@ impl Ownership {
         Self { owner, editors: Vec::new() }
     }
 
-    /// The ownership of a record that states `claimed` and was written by `writer`. `is_unowned` is
-    /// the record's claim that the pipe predates owners, which only an administrator can make.
+    /// Determines a pipe's ownership from its record in `__keld_pipes`. `claimed` is the ownership
+    /// that the record states, and `writer` is the authenticated user who wrote it.
+    ///
+    /// `is_unowned` means that the record claims that the pipe was created before pipes had owners.
+    /// That claim is accepted only from an administrator.
     pub(crate) fn of_record(
         claimed: Option<Self>,
         is_unowned: bool,
@@ -122,7 +128,8 @@ impl Ownership {
         Some(ownership)
     }
 
-    /// The owner, then the editors.
+    /// Returns the users whose ACLs limit the pipe: first the owner, then the other users who have
+    /// changed the pipe.
     pub fn users(&self) -> impl Iterator<Item = &Owner> {
         std::iter::once(&self.owner).chain(&self.editors)
     }

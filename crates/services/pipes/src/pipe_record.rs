@@ -31,7 +31,8 @@ pub struct Item {
     pub level: String,
     /// The event class, if a `class` transform has set one.
     pub class: Option<String>,
-    /// Set for a CSV row, whose cells are strings until a schema gives them types.
+    /// `Some` with the input's decimal mark if the record is a CSV row. Its cells are then strings
+    /// until a schema gives them types.
     pub untyped: Option<DecimalMark>,
     /// Why the source could not parse the record. It then goes to the dead-letter topic.
     pub parse_error: Option<String>,
@@ -40,9 +41,9 @@ pub struct Item {
 /// The character between the whole and the fractional part of the numbers in CSV cells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DecimalMark {
-    /// `1234.5`
+    /// A decimal point, as in `1234.5`.
     Point,
-    /// `1234,5`
+    /// A decimal comma, as in `1234,5`.
     Comma,
 }
 

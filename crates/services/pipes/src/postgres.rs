@@ -107,7 +107,8 @@ pub struct PgOutputDecoder {
     /// The database name.
     pub database: String,
     tables: BTreeMap<u32, Table>,
-    /// For each table, the index and the text of each column that has a placeholder in an old row.
+    /// For each table, by OID: the index and placeholder value of each column that gets a
+    /// placeholder when PostgreSQL sends only the key of an old row.
     placeholders: BTreeMap<u32, Vec<(usize, String)>>,
     transaction: u32,
     place: u64,
@@ -188,8 +189,8 @@ impl PgOutputDecoder {
         Table { topic: topic_name([&self.name, &schema, &name]), schema, name, columns }
     }
 
-    /// Makes the `columns` of table `relation` hold Debezium's placeholder instead of null when
-    /// PostgreSQL sends only the key of an old row.
+    /// Sets which `columns` of the table with OID `relation` get Debezium's placeholder value
+    /// instead of null. This applies to old rows of which PostgreSQL sends only the key.
     pub fn set_placeholders(&mut self, relation: u32, columns: &[String]) {
         let all = self.tables.get(&relation).into_iter().flat_map(|it| &it.columns).enumerate();
         let chosen = all.filter(|(_, column)| !column.is_key && columns.contains(&column.name));

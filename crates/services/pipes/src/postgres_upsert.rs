@@ -32,7 +32,8 @@ pub struct TargetTable {
     pub applies_truncate: bool,
     /// Whether the topic has one partition, so that changes of different keys arrive in order.
     pub is_ordered: bool,
-    /// Identifies the pipe and its input topic among all that write to the database.
+    /// A string that identifies this pipe and input topic among all pipes that write to the same
+    /// database.
     pub owner: String,
 }
 

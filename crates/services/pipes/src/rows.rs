@@ -32,7 +32,7 @@ pub enum RowFormat {
     Json,
 }
 
-/// How to read rows.
+/// The options for reading CSV or JSON rows.
 #[derive(Clone, Debug)]
 pub struct RowOptions {
     /// The syntax of the input.
@@ -96,10 +96,11 @@ pub enum RowError {
     TooManyFields {
         /// The number of fields in the row.
         found: usize,
-        /// The number of columns.
+        /// The number of columns that a row is expected to have.
         expected: usize,
     },
-    /// The first row has one name and otherwise empty cells, or is a comment.
+    /// The first CSV row looks like a title instead of a header: it has only one non-empty cell, or
+    /// is a comment.
     #[error("the row looks like a title or a comment, not a header with column names")]
     Title,
     /// The row is one field that contains another separator, so the header was probably misread.
@@ -108,7 +109,7 @@ pub enum RowError {
          the header"
     )]
     OtherSeparator(char),
-    /// The first row has zero bytes or is far too long.
+    /// The first row contains NUL bytes or is far too long, so the input is probably not CSV.
     #[error("the row is not a header with column names: the input may not be CSV text")]
     NotHeader,
     /// A quoted field is still open at the end of the input.
@@ -121,12 +122,12 @@ pub enum RowError {
     /// had paused.
     #[error("the text is the rest of a row whose start was already processed")]
     Remainder,
-    /// The key column or field is missing.
+    /// The row lacks the column or field that was chosen as the record key.
     #[error("the key `{key}` is missing: the fields are {fields}")]
     MissingKey {
         /// The name of the key column or field.
         key: String,
-        /// The names that the row has, comma separated.
+        /// The names of the columns or fields that the row does have, comma separated.
         fields: String,
     },
     /// An item is not valid JSON. Holds the parser's message.
@@ -186,12 +187,13 @@ impl RowCheckpoint {
     }
 }
 
-/// How much of the input is still to come.
+/// Whether more input may follow, which decides if a last row without a line break is complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InputState {
     /// More bytes may follow, so a row needs its line break.
     Open,
-    /// The input has paused. A CSV row without a line break counts if it has all its columns.
+    /// No new input has arrived for a while. A last CSV row without a line break is accepted if it
+    /// has all its columns.
     Idle,
     /// The input has ended.
     Closed,
@@ -242,7 +244,7 @@ impl RowReader {
         self.committed.position
     }
 
-    /// The state after the last returned row.
+    /// Returns the reader's state after the last returned row, from which a new reader can resume.
     pub fn checkpoint(&self) -> RowCheckpoint {
         let header = match &self.syntax {
             Syntax::Csv(parser) => parser.header().clone(),
@@ -272,9 +274,9 @@ impl RowReader {
         Some(row)
     }
 
-    /// Forgets the bytes after the last item if they close a JSON array, so that they are read
-    /// again. A program that appends to an array overwrites its closing bracket. Returns whether
-    /// the array was closed.
+    /// If the bytes after the last item close a JSON array, rewinds to before them so that they are
+    /// read again. This is needed because a program that appends to an array overwrites its closing
+    /// bracket. Returns whether the array was closed.
     pub fn reopen_array(&mut self) -> bool {
         let is_closed = self.committed.is_in_array && !self.input.cursor.is_in_array;
         if is_closed {

@@ -108,7 +108,7 @@ pub enum Change {
     Classes(BTreeMap<String, String>),
 }
 
-/// The reason why a change of pipes failed.
+/// The reason why a change of the pipe configurations failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refused<F> {
     /// The change is invalid. The message suggests a correction.
@@ -161,12 +161,14 @@ struct PipeRecord {
     paused: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stopped: bool,
-    /// Not among `settings`, where an earlier release would reject it as unknown.
+    /// The pipe's owner. It is stored outside `settings`, because an earlier Keld release would
+    /// reject it there as an unknown setting.
     #[serde(rename = "keld.owner", skip_serializing_if = "Option::is_none")]
     owner: Option<Owner>,
     #[serde(rename = "keld.editors", skip_serializing_if = "Vec::is_empty")]
     editors: Vec<Owner>,
-    /// Set when a pipe without an owner is paused or resumed, so that it does not get one.
+    /// Marks that the pipe has no owner. It is set when an ownerless pipe is paused or resumed, so
+    /// that the user who does so does not become its owner.
     #[serde(rename = "keld.unowned", skip_serializing_if = "std::ops::Not::not")]
     is_unowned: bool,
 }
@@ -278,8 +280,9 @@ impl State {
         self.decide_for(change, kinds, None)
     }
 
-    /// Like [`Self::decide`], for a service that writes the records on behalf of `requester`, who
-    /// becomes the owner of a declared pipe. With `None`, the writer of the records does.
+    /// Like [`Self::decide`], for a service that writes the records on behalf of `requester`. That
+    /// user becomes the owner of a pipe that the change declares. If `requester` is `None`, the
+    /// user who writes the records becomes the owner.
     pub fn decide_for(
         &self,
         change: &Change,

@@ -157,7 +157,8 @@ impl<'a> RequestContext<'a> {
         self.text(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
-    /// Applies the `offset` and `limit` query parameters to a list.
+    /// Returns the page of `all` that the `offset` and `limit` query parameters select. The page
+    /// has at most `most` entries, whatever the limit.
     fn page<T>(&self, all: Vec<T>, most: usize) -> Result<Vec<T>, RegistryError> {
         let number = |name: &str, default: i64| match self.text(name) {
             None => Ok(default),

@@ -33,7 +33,7 @@ struct ErrorResponse {
 
 type MonitoringHandler = fn(&Registry) -> Response;
 
-/// The routes that belong to the endpoint `metrics`.
+/// The Schema Registry's monitoring routes: metrics and readiness.
 const MONITORING: &[Route<MonitoringHandler>] = &[
     Route::new("GET", "/metrics", METRICS_RULE, metrics),
     Route::new("GET", "/status/ready", Rule::Public, ready),

@@ -43,7 +43,7 @@ pub enum UnreadableRecord {
     /// The `_schemas` record has no key.
     #[error("the record has no key")]
     NoKey,
-    /// The key or the value is not JSON.
+    /// The key or the value of the `_schemas` record is not a JSON object. The string says which.
     #[error("the {0} is not a JSON object")]
     NotJson(&'static str),
     /// The `keytype` field in the `_schemas` record's key is unknown. A later release or another

@@ -25,7 +25,7 @@ const SYNC_MARKER: &[u8; 16] = b"keld keld keld  ";
 /// The maximum decompressed size in bytes of one block of an Avro container file.
 const BYTES_MAX: usize = 256 << 20;
 
-/// The metadata of a file, without its codec.
+/// The header metadata of an Avro container file, without the codec entry.
 pub(crate) type Header = BTreeMap<String, String>;
 
 fn unreadable() -> String {
@@ -45,7 +45,7 @@ fn parse_schema(text: &str) -> Result<AvroSchema, String> {
     AvroSchema::parse(text, &[], false).map_err(|error| error.to_string())
 }
 
-/// Encodes `records` as an uncompressed file, with the schema in `header`.
+/// Encodes `records` as an uncompressed Avro container file, with the schema in `header`.
 pub(crate) fn write(header: &Header, records: &[Value]) -> Result<Vec<u8>, String> {
     let schema = parse_schema(header.get(SCHEMA).ok_or_else(unreadable)?)?;
     let mut data = Vec::new();
@@ -70,7 +70,7 @@ pub(crate) fn write(header: &Header, records: &[Value]) -> Result<Vec<u8>, Strin
     Ok(out)
 }
 
-/// A cursor over encoded bytes.
+/// A cursor over Avro-encoded bytes.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Decodes all records of a file, using the writer's schema in its header.
+/// Decodes all records of an Avro container file, using the writer's schema in its header.
 pub(crate) fn read(bytes: &[u8]) -> Result<(Header, Vec<Value>), String> {
     let mut reader = Reader(bytes.strip_prefix(MAGIC).ok_or_else(unreadable)?);
     let mut header = reader.header().ok_or_else(unreadable)?;

@@ -12,7 +12,8 @@ use crate::schema_types::TypeHint;
 /// The placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 
-/// [`UNCHANGED`] in a `bytea` column, in a `uuid[]` column and in an `hstore` column.
+/// The forms that the TOAST placeholder [`UNCHANGED`] takes in a `bytea`, a `uuid[]` and an
+/// `hstore` column.
 const UNCHANGED_FORMS: [&str; 3] = [
     "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
     "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
@@ -35,7 +36,7 @@ pub(crate) enum Operation {
     Truncate,
 }
 
-/// A parsed record value.
+/// A record value parsed as a row change: a plain JSON object or a Debezium change event.
 #[derive(Debug)]
 pub(crate) struct ChangeEvent {
     pub(crate) operation: Operation,
@@ -48,7 +49,8 @@ pub(crate) struct ChangeEvent {
 }
 
 impl Fields {
-    /// Takes the fields of an object, and decodes their binary decimals.
+    /// Wraps the fields of a JSON object, and decodes those that `hint` declares as binary
+    /// decimals.
     pub(crate) fn decoded(mut values: Map<String, Value>, hint: Option<Arc<TypeHint>>) -> Self {
         for (name, value) in &mut values {
             if let Some(hint) = hint.as_ref().and_then(|hint| hint.field(name)) {

@@ -72,7 +72,8 @@ pub struct FileRewriter {
 }
 
 impl FileRewriter {
-    /// `new` is `old`, or an [`Evolution`](crate::Evolution) of it.
+    /// Creates a rewriter that reads files with the schema `old` and writes one with the schema
+    /// `new`. `new` is either equal to `old` or an [`Evolution`](crate::Evolution) of it.
     pub fn new(old: &Schema, new: &Schema) -> Result<Self, TableError> {
         let writer = FileWriter::new(&new.fields)?;
         Ok(Self { old: old.clone(), new: new.clone(), writer, source: None })

@@ -13,11 +13,12 @@ pub struct DataFile {
     pub bytes: i64,
     pub(crate) content: Content,
     pub(crate) partition: Partition,
-    /// Statistics of a new file. They are not loaded from manifests.
+    /// The per-column statistics of a newly written file. They are not loaded for a file that is
+    /// listed in an existing manifest.
     pub(crate) columns: Vec<ColumnStats>,
 }
 
-/// A new file with its content.
+/// A newly encoded Parquet file in memory, with its manifest entry.
 #[derive(Debug)]
 pub struct EncodedFile {
     /// The file's manifest entry.
@@ -34,7 +35,8 @@ pub(crate) enum Content {
     EqualityDeletes = 2,
 }
 
-/// A table partition. The values are meaningful only for a spec of time transforms.
+/// An Iceberg table partition: the ID of its partition spec and one value per field of the spec.
+/// The values are meaningful only if all those fields are time transforms.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Partition {
     pub(crate) spec_id: i64,

@@ -42,8 +42,9 @@ impl Datum {
         if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
     }
 
-    /// Converts a JSON value. Returns `None` if `kind` cannot store it exactly. Sets `is_partial`
-    /// if an object has fields that its struct lacks.
+    /// Converts a JSON value to a value of the column type `kind`. Returns `None` if that type
+    /// cannot store it exactly. Sets `is_partial` if a JSON object has fields that the
+    /// corresponding struct type lacks.
     pub(crate) fn of_json(
         value: &Value,
         kind: &ColumnType,
@@ -82,8 +83,8 @@ impl Datum {
         }
     }
 
-    /// Converts a stored value to the type that replaces its column's. Returns `None` if that would
-    /// change it.
+    /// Converts a stored value from its column's `old` type to the `new` type. Returns `None` if
+    /// `new` cannot represent the value exactly.
     pub(crate) fn cast(self, old: &ColumnType, new: &ColumnType) -> Option<Self> {
         let cast_all = |values: Vec<Self>| {
             let pairs = old.children().iter().zip(new.children());
@@ -259,9 +260,12 @@ pub(crate) fn has_nanoseconds(value: &Value, kind: &ColumnType, hint: Option<&Ty
     }
 }
 
-/// Converts a number that is within a day of the start of the year 1 or the end of the year 9999, in
-/// seconds, milliseconds or microseconds. Applications use those times for "always" and "never", but
-/// their magnitude implies a few minutes in 1968 and 1978.
+/// Recognizes the sentinel timestamps that applications use for "always" and "never", and converts
+/// them to microseconds. Returns `None` for other numbers.
+///
+/// A sentinel is within a day of the start of the year 1 or the end of the year 9999, in seconds,
+/// milliseconds or microseconds. Inferring its unit from its magnitude would misread it as a time
+/// in 1968 or 1978.
 fn sentinel_us(number: i64) -> Option<i64> {
     const SENTINELS_US: [i64; 2] = [-62_135_596_800_000_000, 253_402_214_400_000_000];
     let is_sentinel =

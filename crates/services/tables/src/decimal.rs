@@ -34,7 +34,7 @@ pub(crate) fn parse(text: &str, precision: u8, scale: u8) -> Option<i128> {
     (magnitude < 10_i128.checked_pow(precision.into())?).then_some(sign * magnitude)
 }
 
-/// Formats an unscaled value.
+/// Formats the decimal `unscaled` × 10^-`scale`. For example, 1234 with scale 2 is `12.34`.
 pub(crate) fn text(unscaled: i128, scale: u8) -> String {
     with_point(unscaled < 0, &unscaled.unsigned_abs().to_string(), scale.into())
 }

@@ -12,7 +12,8 @@ pub enum TableError {
     /// Rows cannot be encoded as a data file.
     #[error("cannot encode a Parquet file: {0}")]
     Encode(String),
-    /// A stored value has no exact representation in the type that replaces its column's.
+    /// A column cannot be changed to a new type, because that type cannot represent one of its
+    /// stored values exactly. Holds the column's name.
     #[error("a stored value does not fit the new type of column `{0}`")]
     Inexact(String),
 }
@@ -42,7 +43,8 @@ pub enum RecordError {
     /// The record lacks a value that the table requires.
     #[error("column `{0}` is required, but the record has no value that fits it")]
     Required(String),
-    /// The record is neither a change event nor a keyed row.
+    /// The record cannot be applied in upsert mode: it is neither a Debezium change event nor a row
+    /// with a key.
     #[error("cannot apply the record with sink.mode=upsert: {0}")]
     NotAChange(&'static str),
 }

@@ -25,16 +25,16 @@ const INFERRED_SCALE: u8 = 18;
 /// The cost of changing a column's type, in ascending order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum WideningCost {
-    /// Iceberg allows the change without new data files.
+    /// Iceberg allows the type change as a metadata-only update, without rewriting data files.
     Metadata,
-    /// The stored numbers must be rewritten as another numeric type.
+    /// The numbers in existing data files must be rewritten as another numeric type.
     RewriteAsNumber,
-    /// The stored values must be rewritten as text.
+    /// The values in existing data files must be rewritten as strings.
     RewriteAsText,
     Impossible,
 }
 
-/// The options of type inference.
+/// The options for inferring Iceberg column types from JSON values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Inference {
     /// Whether a string that looks like a timestamp makes a timestamp column.
@@ -49,7 +49,8 @@ pub(crate) fn fits(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) ->
 }
 
 impl Inference {
-    /// Changes `kind` so that it accepts `value`. Earlier values may then need another change.
+    /// Widens the column type `kind` until it can store `value`. The new type may not fit values
+    /// that were seen earlier, so those may need another pass.
     pub(crate) fn adapt(
         self,
         kind: &mut ColumnType,
@@ -131,7 +132,8 @@ fn wider_types(kind: &ColumnType, value: &Value, hint: Option<&TypeHint>) -> Vec
     }
 }
 
-/// The cost of changing a committed type to one that [`Inference::adapt`] derived from it.
+/// Returns the cost of changing a column from its committed type `old` to the type `new`, which
+/// [`Inference::adapt`] derived from it.
 pub(crate) fn cost(old: &ColumnType, new: &ColumnType) -> WideningCost {
     match (old, new) {
         _ if old == new => WideningCost::Metadata,
@@ -152,7 +154,8 @@ pub(crate) fn cost(old: &ColumnType, new: &ColumnType) -> WideningCost {
     }
 }
 
-/// Makes text of each part of `new` that needs a rewrite, because text accepts every value.
+/// Changes to `string` each part of the type `new` whose change from `old` requires rewriting data
+/// files, because a string column accepts every value.
 pub(crate) fn fall_back_to_text(old: &ColumnType, new: &mut ColumnType) {
     if old.is_same_container(new) {
         for (old, new) in old.children().iter().zip(new.children_mut()) {
@@ -168,10 +171,11 @@ fn clear_ids(field: &mut Field) {
     field.kind.children_mut().iter_mut().for_each(clear_ids);
 }
 
-/// Completes an evolution of `committed`. Returns whether it replaces a column.
+/// Finalizes `schema`, which was evolved from the table's schema `committed`, by assigning IDs to
+/// its new fields. Returns whether a column was replaced, which requires rewriting the data files.
 ///
-/// New fields get IDs, unless they have had no value, exceed [`COLUMNS_MAX`], or have a full name that
-/// is in use or in `taken`.
+/// A new field is dropped instead if it has had no value, if it exceeds [`COLUMNS_MAX`], or if its
+/// full name is already in use or in `taken`.
 pub(crate) fn finish(schema: &mut Schema, committed: &Schema, mut taken: BTreeSet<String>) -> bool {
     collect_names(&committed.fields, "", &mut taken);
     remove_ambiguous(&mut schema.fields, "", &mut taken);
@@ -200,6 +204,7 @@ fn collect_names(fields: &[Field], prefix: &str, names: &mut BTreeSet<String>) {
     }
 }
 
+/// Removes the new fields that have no type yet, or whose full dotted name is already in `taken`.
 /// Iceberg rejects a schema with both a column `a.b` and a field `b` in a struct `a`.
 fn remove_ambiguous(fields: &mut Vec<Field>, prefix: &str, taken: &mut BTreeSet<String>) {
     fields.retain_mut(|field| field.kind != ColumnType::Unknown && resolve(field, prefix, taken));

@@ -9,34 +9,34 @@
 
 mod avro;
 mod change_event;
+mod column_mapping;
 mod compaction;
 mod data_file;
 mod datum;
 mod decimal;
 mod error;
 mod evolution;
-mod layout;
 mod manifest;
 mod parquet_reader;
 mod parquet_writer;
 mod partition;
 mod record;
+mod row_encoding;
 mod row_index;
-mod rows;
 mod schema;
 mod schema_types;
 mod table;
 mod upsert;
 
+pub use column_mapping::{ColumnRules, Evolution, Layout, Mode};
 pub use compaction::{FileRewriter, compaction_candidates};
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};
 pub use error::{RecordError, TableError};
-pub use layout::{ColumnRules, Evolution, Layout, Mode};
 pub use parquet_reader::{FileParts, Projection};
 pub use partition::{PartitionSpec, TimeTransform};
 pub use record::{PendingRow, Record, Row};
+pub use row_encoding::write_data_files;
 pub use row_index::{FileKeys, PositionDeletes, RowIndex};
-pub use rows::write_data_files;
 pub use schema::Schema;
 pub use schema_types::TypeHint;
 pub use table::{Commit, CommitContext, CommitError, Isolation, ManifestScope, Table, TableChange};

@@ -72,9 +72,10 @@ pub(crate) struct Manifest {
 /// The content of a manifest.
 #[derive(PartialEq, Debug)]
 pub(crate) struct LoadedManifest {
-    /// The file, which is smaller than its parsed entries and keeps fields that Keld does not know.
+    /// The raw bytes of the manifest file. They take less memory than the parsed entries, and
+    /// preserve fields that Keld does not know.
     bytes: Vec<u8>,
-    /// The files that are not deleted.
+    /// The files that the manifest lists as live, without its entries for deleted files.
     pub(crate) files: Vec<DataFile>,
 }
 
@@ -92,9 +93,11 @@ pub(crate) struct ManifestDraft {
     entries: Vec<Value>,
     spec_id: i64,
     is_deletes: bool,
-    /// The spec, unless the manifest is a copy of one by another engine.
+    /// The partition spec of the manifest's files. `None` if this manifest is a copy of one that
+    /// another engine wrote.
     spec: Option<PartitionSpec>,
-    /// The partition summaries of such a copy. They still cover its files.
+    /// The original partition summaries, if this manifest is a copy of one that another engine
+    /// wrote. Their value ranges still cover all files of the copy.
     summaries: Value,
 }
 
@@ -143,7 +146,8 @@ impl Manifest {
         Ok(())
     }
 
-    /// A copy of this loaded manifest in which the snapshot `id` deletes the files in `removed`.
+    /// Returns a copy of this loaded manifest, for the snapshot `id`, in which the files in
+    /// `removed` are marked as deleted.
     pub(crate) fn copy(
         &self,
         removed: &BTreeSet<String>,
@@ -212,7 +216,8 @@ impl ManifestDraft {
         }));
     }
 
-    /// Takes the entries of `other`, or returns it if it has another Avro schema.
+    /// Moves the entries of `other` into this manifest and returns `None`. If the two manifests
+    /// have different Avro schemas, returns `other` unmerged.
     pub(crate) fn merge(&mut self, other: Self) -> Option<Self> {
         if self.header.get(avro::SCHEMA) != other.header.get(avro::SCHEMA) {
             return Some(other);

@@ -40,7 +40,7 @@ pub struct FileParts {
     parts: Vec<(u64, Bytes)>,
 }
 
-/// The way from a row to the values of one Parquet column.
+/// The path through nested structs and lists from a row to the values of one Parquet column.
 struct LeafPath<'a> {
     column: usize,
     steps: Vec<PathStep>,
@@ -49,7 +49,8 @@ struct LeafPath<'a> {
     definition: i16,
 }
 
-/// One step into a nested value, which is not null from the level `definition` on.
+/// One step on the path to a nested Parquet column: into a struct's field or a list's element. The
+/// struct or list is present if the value's definition level is at least `definition`.
 #[derive(Clone, Copy)]
 enum PathStep {
     Field { definition: i16, index: usize, count: usize },
@@ -57,7 +58,7 @@ enum PathStep {
 }
 
 impl Projection {
-    /// All columns and rows.
+    /// Returns the projection that reads all columns of `schema` and all rows.
     pub fn all(schema: &Schema) -> Self {
         Self { fields: schema.fields.clone(), rows: None }
     }
@@ -92,7 +93,9 @@ fn leaf_count(node: &Type) -> usize {
     if node.is_primitive() { 1 } else { node.get_fields().iter().map(|it| leaf_count(it)).sum() }
 }
 
-/// Finds the Parquet columns of `fields` in `group`, whose first column has the index `column`.
+/// Matches the children of the Parquet `group` to the Iceberg `fields` by field ID, and appends the
+/// path of each matched leaf column to `paths`. `column` is the index of the group's first leaf
+/// column in the file.
 fn match_fields<'a>(
     group: &Type,
     fields: &'a [Field],
@@ -224,7 +227,8 @@ impl FileParts {
         TableError::Corrupt(format!("cannot read {}: {reason}", self.path))
     }
 
-    /// The longest run of fetched bytes from `start`.
+    /// Returns the longest contiguous range of already fetched bytes that begins at the file offset
+    /// `start`.
     fn rest(&self, start: u64) -> Option<Bytes> {
         let rest = |(first, bytes): &(u64, Bytes)| {
             let skipped = usize::try_from(start.checked_sub(*first)?).ok()?;
@@ -358,8 +362,9 @@ impl LeafPath<'_> {
         Ok(())
     }
 
-    /// Creates the structs and lists that exist at the definition level `level`. Returns the place
-    /// of the column's value, unless a null or an empty list comes first.
+    /// Walks from `row` down to this Parquet column's value, and creates the structs and lists that
+    /// the definition level `level` says are present. `indexes` selects the element of each list.
+    /// Returns the slot for the value, or `None` if the path ends early at a null or an empty list.
     fn descend<'r>(
         &self,
         row: &'r mut Datum,

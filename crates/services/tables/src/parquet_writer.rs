@@ -50,7 +50,7 @@ struct Leaf {
     bounds: Option<(Datum, Datum)>,
 }
 
-/// The Dremel levels at one point of a row.
+/// Parquet's definition and repetition levels at one position in a nested row.
 #[derive(Clone, Copy, Default)]
 struct Levels {
     definition: i16,
@@ -371,7 +371,9 @@ impl Leaf {
     }
 }
 
-/// Truncates a bound. The last character of an upper bound is incremented, so that it stays one.
+/// Shortens a string column's lower or upper bound to `chars_max` characters. A shortened upper
+/// bound has its last character incremented, so that it is still an upper bound. Returns `None` if
+/// no character can be incremented.
 fn truncate(text: &str, chars_max: usize, is_upper: bool) -> Option<Vec<u8>> {
     let mut kept: String = text.chars().take(chars_max).collect();
     if !is_upper || kept.len() == text.len() {

@@ -75,7 +75,8 @@ fn months(days: i64) -> i64 {
 }
 
 impl PartitionSpec {
-    /// Parses a spec. Returns `None` if it has another transform.
+    /// Parses an Iceberg partition spec. Returns `None` if it is malformed or uses a transform
+    /// other than `year`, `month`, `day` and `hour`.
     pub(crate) fn of_json(spec: &Value) -> Option<Self> {
         let field = |field: &Value| {
             Some(PartitionField {

@@ -1,4 +1,5 @@
-//! A record on its way to a data file.
+//! The stages of a Kafka record on its way into an Iceberg data file: consumed record, accepted row
+//! and row to commit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,8 @@ pub struct Record {
 #[derive(Debug)]
 pub struct Row {
     pub(crate) record: Record,
-    /// Set in upsert mode.
+    /// The change that the record makes to the row of its key. `None` unless the table is in upsert
+    /// mode.
     pub(crate) change: Option<Change>,
 }
 
@@ -54,11 +56,13 @@ pub(crate) struct Change {
     pub(crate) key: Option<String>,
     pub(crate) unchanged: Vec<String>,
     pub(crate) lsn: Option<i64>,
-    /// The old and the new key, if this is the delete or the insert of a key change.
+    /// The row's old and new key, if this record is one half of a primary key change. Such a change
+    /// arrives as a delete event and an insert event.
     pub(crate) key_change: Option<(String, String)>,
 }
 
-/// The place of a change among those of other partitions.
+/// The timestamp and LSN of a change event, which order it relative to the events of other Kafka
+/// partitions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct ChangeOrder {
     pub(crate) time_ms: i64,
@@ -66,7 +70,9 @@ pub(crate) struct ChangeOrder {
 }
 
 impl ChangeOrder {
-    /// The timestamp is compared even if both have an LSN, because restoring a database rewinds it.
+    /// Whether this change happened before `other`. Its timestamp must not be later, and its LSN
+    /// must be lower if both have one. The LSN alone is not enough, because restoring a database
+    /// rewinds it.
     pub(crate) fn precedes(self, other: Self) -> bool {
         self.time_ms <= other.time_ms && self.lsn.zip(other.lsn).is_none_or(|(own, its)| own < its)
     }
@@ -76,11 +82,13 @@ impl ChangeOrder {
 #[derive(Clone, Debug)]
 pub struct PendingRow {
     pub(crate) row: Arc<Row>,
-    /// Where each unchanged field gets its value.
+    /// For each unchanged TOAST field that the change event lacks, the earlier row version that
+    /// supplies its value.
     pub(crate) inherited: BTreeMap<String, Origin>,
 }
 
-/// The previous version of a row.
+/// The previous version of a row, which supplies the unchanged TOAST values that a change event
+/// lacks. It is either still buffered, stored in the Iceberg table, or unknown.
 #[derive(Clone, Debug)]
 pub(crate) enum Origin {
     Buffered(Arc<Row>),
@@ -88,11 +96,13 @@ pub(crate) enum Origin {
     Unknown,
 }
 
-/// Selects a row in the table.
+/// Identifies a row that is already stored in the Iceberg table, by its key and optionally a point
+/// in the change order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct StoredRow {
     pub(crate) key: String,
-    /// If set, the newest row before this change, even a deleted one. Otherwise the live row.
+    /// If set, selects the key's newest row that precedes this change, even if that row is deleted.
+    /// If `None`, selects the key's live row.
     pub(crate) before: Option<ChangeOrder>,
 }
 
@@ -164,7 +174,7 @@ impl Row {
     }
 }
 
-/// How the values of an append-only table are read.
+/// The options for converting record values to the fields of an append-only table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValueFormat {
     pub(crate) decodes_decimals: bool,
@@ -179,7 +189,8 @@ impl From<Arc<Row>> for PendingRow {
 }
 
 impl PendingRow {
-    /// The row's fields, including those that it inherits from buffered rows.
+    /// Returns the row's fields, including the unchanged TOAST values that it takes from earlier
+    /// buffered rows.
     pub(crate) fn fields(&self, format: ValueFormat) -> Fields {
         let mut fields = self.row.fields(format);
         for (name, origin) in &self.inherited {

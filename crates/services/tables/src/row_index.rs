@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
 
+use crate::column_mapping::KEY;
 use crate::data_file::{Content, DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
-use crate::layout::KEY;
 use crate::parquet_reader::{FileParts, Projection};
 use crate::parquet_writer::FileWriter;
 use crate::schema::{ColumnType, Field, Schema};
@@ -37,7 +37,7 @@ pub struct FileKeys(Vec<(KeyHash, u32)>);
 #[derive(Debug, Default)]
 pub struct PositionDeletes(pub(crate) BTreeMap<String, Vec<u32>>);
 
-/// The keys and deleted rows of one table.
+/// A cache of the keys and the deleted row positions in the data files of one Iceberg table.
 #[derive(Clone, Debug, Default)]
 pub struct RowIndex {
     keys: BTreeMap<String, Arc<FileKeys>>,
@@ -45,7 +45,7 @@ pub struct RowIndex {
 }
 
 impl FileKeys {
-    /// The column that [`Self::read`] needs.
+    /// Returns the projection of only the key column, to pass to [`Self::read`].
     pub fn projection(schema: &Schema) -> Projection {
         Projection { fields: schema.find(KEY).cloned().into_iter().collect(), rows: None }
     }
@@ -127,7 +127,7 @@ impl PositionDeletes {
         writer.finish(path, Content::PositionDeletes, partition)
     }
 
-    /// The entries for the data files in `live`.
+    /// Returns the deleted row positions of each data file whose path is in `live`.
     fn of<'a>(
         &'a self,
         live: &'a BTreeSet<&str>,
@@ -141,7 +141,8 @@ pub(crate) fn delete_file_path(location: &str, token: &str, index: usize) -> Str
 }
 
 impl RowIndex {
-    /// Drops the files that `table` no longer has, and returns the delete files to read.
+    /// Evicts the cache entries of files that are no longer in `table`. Returns the table's
+    /// position delete files that are not cached yet, which the caller must read.
     pub fn update(&mut self, table: &Table) -> Result<Vec<DataFile>, TableError> {
         if let Some(file) = table.files(Content::EqualityDeletes).next() {
             return Err(TableError::Unsupported(format!(
@@ -196,7 +197,8 @@ impl RowIndex {
         positions
     }
 
-    /// The delete files that refer to no data file once `removed` are gone.
+    /// Returns the paths of the delete files that no longer refer to any data file once the data
+    /// files in `removed` are removed.
     pub fn unused_deletes(&self, table: &Table, removed: &BTreeSet<String>) -> Vec<String> {
         let live = table.data_files().map(|file| &*file.path);
         let live: BTreeSet<&str> = live.filter(|path| !removed.contains(*path)).collect();

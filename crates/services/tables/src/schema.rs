@@ -19,20 +19,21 @@ pub(crate) enum ColumnType {
     Long,
     Float,
     Double,
-    /// The precision and the scale.
+    /// A decimal with this precision and scale.
     Decimal(u8, u8),
     Date,
     Time,
     Timestamp,
     Timestamptz,
-    /// JSON values that are not strings are stored in a string column as JSON text.
+    /// An Iceberg `string`. A JSON value that is not a string is stored in such a column as JSON
+    /// text.
     String,
     Uuid,
     Fixed(usize),
     Binary,
     Struct(Vec<Field>),
     List(Box<Field>),
-    /// The key and the value.
+    /// A map, with its key field and its value field.
     Map(Box<[Field; 2]>),
 }
 

@@ -19,7 +19,8 @@ pub(crate) const DEPTH_MAX: usize = 8;
 /// exponentially.
 const AVRO_TYPES_MAX: usize = 5000;
 
-/// The declared type of a value.
+/// The type that a record's schema or the pipe's settings declare for a value, with the value's
+/// JSON encoding.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TypeHint(Shape);
 
@@ -34,15 +35,17 @@ enum Shape {
 /// How a primitive value is written in JSON.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Encoding {
-    /// The usual JSON form. The magnitude of a numeric timestamp implies its unit.
+    /// The value has no special encoding. The unit of a numeric timestamp is inferred from its
+    /// magnitude.
     Plain,
     Millis,
     Micros,
     Nanos,
-    /// Bytes as one character up to U+00FF each, as decoded Avro has them.
+    /// Binary data as a string with one character (up to U+00FF) per byte, as in Avro's JSON
+    /// encoding.
     Latin1,
-    /// An unscaled integer in two's complement. Without a scale, the value is Debezium's struct of
-    /// `scale` and `value`.
+    /// A decimal, encoded as its unscaled integer in two's complement. If `scale` is `None`, each
+    /// value carries its own scale, in Debezium's struct with the fields `scale` and `value`.
     Decimal {
         scale: Option<i64>,
         is_latin1: bool,
@@ -180,7 +183,8 @@ impl TypeHint {
         self.nested_type(0)
     }
 
-    /// The type of a field that is nested `depth` levels deep.
+    /// Returns the Iceberg type for a field of this declared type that is nested `depth` levels
+    /// deep. Structs, lists and maps that are nested too deeply become strings.
     pub(crate) fn nested_type(&self, depth: usize) -> ColumnType {
         match &self.0 {
             Shape::Primitive(kind, _) => kind.clone(),

@@ -140,7 +140,7 @@ impl Table {
         self.document["properties"][name].as_str()
     }
 
-    /// Whether both are versions of one table.
+    /// Whether `self` and `other` are versions of the same Iceberg table.
     pub fn is_same_table(&self, other: &Self) -> bool {
         self.document["table-uuid"] == other.document["table-uuid"]
     }
@@ -151,7 +151,8 @@ impl Table {
         self.snapshots().iter().any(|known| known["snapshot-id"] == snapshot["snapshot-id"])
     }
 
-    /// Whether the current snapshot of `attempt` could have been committed and expired since.
+    /// Whether the snapshot that the commit `attempt` created is older than every snapshot of this
+    /// table version. If so, the commit may have succeeded and its snapshot expired since.
     pub fn may_have_expired(&self, attempt: &Self) -> bool {
         let sequence = |snapshot: &Value| snapshot["sequence-number"].as_i64();
         let pair = self.snapshots().first().zip(attempt.snapshot());
@@ -185,7 +186,8 @@ impl Table {
         Ok(())
     }
 
-    /// Takes the manifest list of `earlier` if it is the same file. Returns whether it was.
+    /// Reuses the parsed manifest list of the table version `earlier` if this version has the same
+    /// list file. Returns whether it did.
     pub fn reuse_manifest_list(&mut self, earlier: &Self) -> bool {
         let is_same = self.list_path() == earlier.list_path();
         if is_same {
@@ -199,8 +201,9 @@ impl Table {
             .is_some_and(|it| it.starts_with(MANIFEST_PREFIX))
     }
 
-    /// Keeps the manifests of `scope` loaded, and no others. Takes those that `earlier` has, and
-    /// returns the locations of the rest, for [`Self::load_manifest`].
+    /// Selects the manifests in `scope` and unloads all others. Manifests that the table version
+    /// `earlier` has already loaded are reused. Returns the locations of the remaining ones, which
+    /// the caller reads and passes to [`Self::load_manifest`].
     pub fn select_manifests(
         &mut self,
         scope: ManifestScope,
@@ -274,7 +277,8 @@ impl Table {
         fields.filter_map(|field| Some(field["name"].as_str()?.to_lowercase())).collect()
     }
 
-    /// A partition spec for which Keld can write files.
+    /// Returns the table's partition spec with this `id`. Fails unless it has only time transforms
+    /// of top-level columns, since Keld cannot write files for other specs.
     fn spec(&self, id: i64) -> Result<PartitionSpec, TableError> {
         if self.document.is_null() {
             return Ok(PartitionSpec::default());
@@ -296,7 +300,8 @@ impl Table {
         self.document["default-spec-id"].as_i64().unwrap_or_default()
     }
 
-    /// The spec with one transform of `column`. It is a new one unless the table already has it.
+    /// Returns the partition spec whose only field applies `transform` to `column`. Reuses a
+    /// matching spec of the table, or else builds a new one.
     pub(crate) fn spec_for(
         &self,
         schema: &Schema,

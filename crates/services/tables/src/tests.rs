@@ -26,7 +26,7 @@ struct MemoryTable {
     table: Arc<Table>,
     rules: Arc<ColumnRules>,
     index: RowIndex,
-    /// The number of commits so far. Each takes a second.
+    /// The simulated time in seconds. Each commit advances it by one.
     clock: i64,
     next_offset: i64,
 }

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::change_event::Operation;
+use crate::column_mapping::{KEY, LSN, OFFSET, OTHER, PARTITION, TIME};
 use crate::data_file::{DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
-use crate::layout::{KEY, LSN, OFFSET, OTHER, PARTITION, TIME};
 use crate::parquet_reader::{FileParts, Projection};
 use crate::record::{Change, ChangeOrder, Origin, PendingRow, Row, StoredRow};
 use crate::row_index::{FileKeys, KeyHash, PositionDeletes, RowIndex, delete_file_path, key_hash};
@@ -20,11 +20,13 @@ use crate::table::{Isolation, Table, TableChange};
 /// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.
 const TRUNCATED: &str = "keld.truncated";
 
-/// The values that pending rows inherit from rows in the table, by column name.
+/// The unchanged TOAST values that new rows take from existing rows of the table, by existing row
+/// and column name.
 #[derive(Debug, Default)]
 pub struct StoredValues(BTreeMap<StoredRow, (Recency, BTreeMap<String, Datum>)>);
 
-/// The order and offset of a row, by which the newest version of a key is chosen.
+/// The sort key that decides which stored row of a key is the newest: the change's timestamp and
+/// LSN, then its Kafka offset.
 type Recency = (ChangeOrder, i64);
 
 impl StoredValues {
@@ -61,7 +63,8 @@ pub struct ChangeSet {
     changed: Vec<KeyHash>,
     /// The last buffered `TRUNCATE` of each partition.
     truncations: Vec<Truncation>,
-    /// The stored rows from which values are inherited, by key.
+    /// The existing table rows from which new rows take their unchanged TOAST values, by the hash
+    /// of their key.
     origins: BTreeMap<KeyHash, BTreeSet<StoredRow>>,
     inherited_columns: BTreeSet<String>,
     stored: StoredValues,
@@ -69,7 +72,8 @@ pub struct ChangeSet {
     deletes: BTreeMap<String, Vec<u32>>,
 }
 
-/// The newest version of a key's row while changes are applied.
+/// The newest state of one key's row while change events are folded: waiting to be written, already
+/// in the table, or deleted.
 #[derive(Clone, Debug)]
 enum Version {
     Pending(PendingRow),
@@ -77,14 +81,16 @@ enum Version {
     Deleted,
 }
 
-/// Applies the changes of several partitions.
+/// Folds the change events of several Kafka partitions into the newest version of each key's row.
 #[derive(Default)]
 struct Fold<'a> {
     versions: BTreeMap<&'a str, Version>,
     keyless: Vec<PendingRow>,
-    /// The rows that the deletes of key changes removed, by old and new key.
+    /// The rows that the delete events of primary key changes removed, by old and new key. They are
+    /// kept for the matching insert events.
     moved: BTreeMap<&'a (String, String), VecDeque<Version>>,
-    /// The number of such deletes that are still to be applied.
+    /// For each primary key change, by old and new key: the number of its delete events that have
+    /// not been applied yet.
     expected: BTreeMap<&'a (String, String), usize>,
 }
 
@@ -92,7 +98,8 @@ fn changes(rows: &[Arc<Row>]) -> impl DoubleEndedIterator<Item = (&Arc<Row>, &Ch
     rows.iter().filter_map(|row| Some((row, row.change.as_ref()?)))
 }
 
-/// Whether `partitions` have only the delete or only the insert of a key change.
+/// Whether the buffered rows in `partitions` contain only one of the two events, delete and insert,
+/// of a primary key change.
 pub fn has_partial_key_change<'a>(partitions: impl Iterator<Item = &'a [Arc<Row>]>) -> bool {
     let mut balance: BTreeMap<&(String, String), i64> = BTreeMap::new();
     for (_, change) in partitions.flat_map(changes) {
@@ -110,7 +117,8 @@ impl<'a> Fold<'a> {
         self.versions.get(key).cloned().unwrap_or_else(stored)
     }
 
-    /// Whether `change` is the insert of a key change whose delete is still to come.
+    /// Whether `change` is the insert event of a primary key change whose delete event has not been
+    /// applied yet.
     fn must_wait(&self, change: &Change) -> bool {
         change.operation != Operation::Delete
             && change.key_change.as_ref().is_some_and(|keys| {
@@ -164,7 +172,8 @@ impl<'a> Fold<'a> {
 }
 
 impl ChangeSet {
-    /// Applies the rows of each partition in order.
+    /// Computes the net effect of buffered change events on `table`. `partitions` holds the rows of
+    /// each Kafka partition, in offset order.
     pub fn new(table: &Table, partitions: &[Vec<Arc<Row>>]) -> Self {
         let is_truncate = |change: &Change| change.operation == Operation::Truncate;
         let of_row = |row: &Row| Truncation { order: row.order(), partition: row.record.partition };
@@ -231,12 +240,15 @@ impl ChangeSet {
         &self.rows
     }
 
-    /// The values that [`Self::read`] has found.
+    /// Returns the unchanged column values that [`Self::read`] has read from the table's existing
+    /// rows.
     pub fn stored(&self) -> &StoredValues {
         &self.stored
     }
 
-    /// Finds the replaced rows in one data file. Returns what [`Self::read`] needs from the file.
+    /// Marks the rows of one data file that this change set replaces as deleted. Returns the
+    /// columns and rows that [`Self::read`] must then read from the file, or `None` if it needs
+    /// none.
     pub fn search(
         &mut self,
         file: &DataFile,
@@ -261,7 +273,9 @@ impl ChangeSet {
         Some(Projection { fields, rows: self.truncations.is_empty().then_some(rows) })
     }
 
-    /// Reads inherited values and truncated rows from a file whose `deleted` positions are sorted.
+    /// Scans one data file for the unchanged values that new rows take from old ones, and for the
+    /// rows that a `TRUNCATE` deletes. `deleted` holds the sorted positions of the file's already
+    /// deleted rows.
     pub fn read(
         &mut self,
         file: &DataFile,
@@ -298,7 +312,8 @@ impl ChangeSet {
         })
     }
 
-    /// Adds the deletions to `change`, and returns the position delete files to write.
+    /// Records in `change` which existing rows this commit deletes, and returns the position delete
+    /// files that the caller must write. `token` makes their names unique.
     pub fn finish(
         mut self,
         change: &mut TableChange,

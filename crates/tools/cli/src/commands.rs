@@ -154,12 +154,12 @@ struct Topics {
 }
 
 impl Topics {
-    /// All given topics, possibly none.
+    /// Returns the topics named on the command line. The list may be empty.
     fn any(&self) -> Result<Vec<TopicName>, Failure> {
         self.topics.iter().chain(&self.topic).map(|name| topic_name(name)).collect()
     }
 
-    /// All given topics. Fails if there are none.
+    /// Returns the topics named on the command line. Fails if there are none.
     fn names(&self) -> Result<Vec<TopicName>, Failure> {
         let names = self.any()?;
         if names.is_empty() {
@@ -168,7 +168,7 @@ impl Topics {
         Ok(names)
     }
 
-    /// The only given topic. Fails unless there is exactly one.
+    /// Returns the topic named on the command line. Fails unless there is exactly one.
     fn one(&self) -> Result<TopicName, Failure> {
         let mut names = self.names()?;
         match names.pop() {

@@ -246,8 +246,8 @@ impl Options {
     }
 }
 
-/// `argument` without its dashes, if it is an option. As in Kafka's scripts, one dash is enough
-/// before an option's full name.
+/// If `argument` is an option, returns it without its leading dashes. As in Kafka's scripts, one
+/// dash is enough before an option's full name.
 fn option_text<'a>(specs: &[OptionSpec], argument: &'a str) -> Option<&'a str> {
     let is_known = |text: &&str| {
         let name = text.split_once('=').map_or(*text, |(name, _)| name);

@@ -18,7 +18,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// rows above this limit would not fit into a Kafka record.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// How much of a larger message is kept, to identify its row.
+/// How many leading bytes of an oversized PostgreSQL message are kept, so that its row can still be
+/// identified.
 const PREFIX_BYTES: usize = 64 * 1024;
 
 const READ_BYTES: usize = 64 * 1024;

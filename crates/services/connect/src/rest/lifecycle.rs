@@ -21,7 +21,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct PipeEditor {
     pub(super) client: Client,
     pub(super) store: PipeStore,
-    /// `None` if the API has no access control, or the cluster no authorizer.
+    /// The authenticated user on whose behalf pipes are changed. `None` if the API has no access
+    /// control, or if the cluster has no authorizer.
     pub(super) requester: Option<Requester>,
 }
 
@@ -93,7 +94,8 @@ impl PipeEditor {
         self.restart(name, "").await
     }
 
-    /// Runs as a task of its own, so that a client that disconnects cannot leave the pipe paused.
+    /// Restarts the pipe `name` by pausing and resuming it. This runs in a separate task, so that a
+    /// client that disconnects cannot leave the pipe paused.
     async fn pause_and_resume(mut self, name: String) -> Result<(), RestError> {
         let (env, (sender, result)) = (self.client.env().clone(), oneshot::channel());
         let restart = async move {

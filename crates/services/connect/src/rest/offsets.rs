@@ -33,7 +33,8 @@ const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The field that holds a position which is not a JSON object itself.
+/// The name of the JSON field in which the Connect REST API wraps a source position that is not a
+/// JSON object.
 const POSITION: &str = "position";
 
 /// The body of a request that alters offsets.
@@ -144,7 +145,8 @@ fn success(verb: &str) -> (StatusCode, Value) {
     (StatusCode::OK, json!({ "message": message }))
 }
 
-/// The pipe, if it is stopped and the caller may replace it.
+/// Returns the pipe `name` so that its offsets can be modified. Fails unless the pipe is stopped
+/// and the caller is its owner or an administrator.
 async fn stopped_pipe(editor: &mut PipeEditor, name: &str) -> Result<Pipe, RestError> {
     let state = editor.store.state();
     if !state.stopped.contains(name) {
@@ -230,7 +232,8 @@ async fn await_empty_group(client: &Client, group: &GroupId) -> Result<bool, Res
     }
 }
 
-/// Fails with the first error among the results of a group request.
+/// Fails with the first error in the `results` of a request that alters or deletes a consumer
+/// group's offsets.
 fn check<K: std::fmt::Display>(
     results: BTreeMap<K, Result<(), ApiError>>,
 ) -> Result<(), RestError> {
@@ -275,7 +278,8 @@ async fn positions(client: &Client, pipe: &Pipe) -> Result<BTreeMap<String, Valu
     }
 }
 
-/// The node in the name of a position.
+/// Returns the `NODE` part of a stored source position's name, which has the form `NODE/INPUT`. It
+/// is a node ID, or `*` for all nodes.
 fn worker_of(name: &str) -> Option<&str> {
     let (worker, _) = name.split_once('/')?;
     (worker == "*" || worker.parse::<u32>().is_ok()).then_some(worker)
@@ -289,7 +293,7 @@ async fn fence(client: &Client, pipe: &Pipe, worker: &str) -> Result<PipeTransac
     init.await.map_err(RestError::internal)
 }
 
-/// Stores or deletes positions in one transaction.
+/// Stores or deletes a source's read positions in one Kafka transaction.
 async fn store(
     mut transactions: PipeTransactions,
     pipe: &Pipe,

@@ -11,7 +11,7 @@ use super::Settings;
 const URLS: [&str; 4] = ["url", "s3.endpoint", "catalog.uri", "catalog.oauth.uri"];
 
 /// The source and sink settings, besides URLs, that decide which server receives a pipe's secrets,
-/// or who can read them in transit.
+/// or whether others can read the secrets in transit.
 const RECEIVER: [&str; 9] = [
     "host",
     "port",
@@ -27,21 +27,22 @@ const RECEIVER: [&str; 9] = [
 /// The reason why a redacted value cannot stand for the stored secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SecretError {
-    /// A URL with redacted parts was edited. Holds the setting.
+    /// The client edited a URL that still has redacted parts. Holds the name of the setting.
     #[error("{0} contains {HIDDEN}: send the complete URL to change it")]
     EditedUrl(String),
-    /// The secret would go to another server.
+    /// The new settings would send a stored secret to a different server.
     #[error("{secret} must be sent again, because {changed} changes")]
     OtherReceiver {
-        /// The setting with the secret.
+        /// The name of the setting that holds the secret.
         secret: String,
-        /// The setting that decides who receives it.
+        /// The changed setting, which decides which server receives the secret.
         changed: String,
     },
 }
 
 impl SecretError {
-    /// The setting that needs its real value.
+    /// Returns the name of the setting for which the client must send the real value instead of the
+    /// redacted one.
     pub fn setting(&self) -> &str {
         match self {
             Self::EditedUrl(setting) | Self::OtherReceiver { secret: setting, .. } => setting,

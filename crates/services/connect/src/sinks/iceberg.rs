@@ -38,11 +38,13 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 /// the commit interval.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
 
-/// How long a commit waits for the second event of a key change if the sink has all partitions of
-/// the topic. The event then arrives, unless a transform drops it or an earlier commit had it.
+/// How long a commit waits for the second event of a primary key change if the sink has all
+/// partitions of the topic. That event is then sure to arrive, unless a transform drops it or an
+/// earlier commit included it.
 const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a commit waits for that event if it may go to another node instead.
+/// How long a commit waits for the second event of a primary key change if the sink has only some
+/// of the topic's partitions. Another node may then receive that event instead.
 const SHARED_KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct TableSink {
@@ -51,10 +53,11 @@ struct TableSink {
     /// The registered schema of the most recent record that had one, with its types.
     schema: Option<(Arc<Schema>, Arc<TypeHint>)>,
     tables: BTreeMap<TopicName, BufferedTable>,
-    /// The offsets that a table has, but that [`Sink::settle`] has not returned yet.
+    /// The next offset of each partition whose rows are committed to an Iceberg table, until
+    /// [`Sink::settle`] returns it for the consumer group's commit.
     durable: BTreeMap<TopicPartition, Offset>,
-    /// Whether the dead-letter records of the last batch may be unwritten. They are written before
-    /// the sink's next call, unless that is the last one.
+    /// Whether the runner may not have written the last batch's dead-letter records yet. It writes
+    /// them before it calls the sink again, except when that call is the final flush.
     has_open_batch: bool,
 }
 
@@ -114,8 +117,8 @@ impl TableSink {
         Ok(())
     }
 
-    /// Starts a new buffer if the batch is from a topic that was recreated without a rebalance. Its
-    /// records would otherwise be skipped as repetitions.
+    /// Starts a new buffer if the batch is from a topic that was recreated without a rebalance. The
+    /// batch's offsets would otherwise look already written, and its records would be skipped.
     async fn detect_recreated_topic(&mut self, batch: &Batch) -> Result<(), String> {
         let partition = &batch.partition;
         let first = batch.items.first().map_or(batch.next.get(), |item| item.offset);

@@ -16,13 +16,14 @@ use keld_filter::JsonPath;
 use super::{Expression, Function, Operator, Scalar, decimal};
 use crate::did_you_mean::did_you_mean;
 
-/// The maximum length of an assignment in bytes.
+/// The maximum length in bytes of a `compute` transform's `.FIELD = EXPRESSION` text.
 const BYTES_MAX: usize = 4096;
 
 /// The maximum nesting depth of an expression, which bounds stack use.
 const DEPTH_MAX: usize = 32;
 
-/// The binary operators, from the lowest precedence. A symbol precedes those that are its prefixes.
+/// The binary operators, grouped by precedence from lowest to highest. Within a group, a longer
+/// symbol such as `==` comes before its prefix `=`, so that it is matched first.
 const LEVELS: [&[(&str, Operator)]; 5] = [
     &[("or", Operator::Or)],
     &[("and", Operator::And)],
@@ -231,7 +232,8 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Refuses a literal operand on which every record would fail.
+/// Rejects a literal operand for which the arithmetic `operator` would fail on every record, such
+/// as non-numeric text.
 fn check_arithmetic(operator: Operator, operand: &Expression) -> Result<(), String> {
     let Expression::Literal(value) = operand else { return Ok(()) };
     let one = Scalar::Number(1.into());

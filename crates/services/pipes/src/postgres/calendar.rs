@@ -56,7 +56,8 @@ pub(super) fn parse_us(text: &str) -> Option<i64> {
     })
 }
 
-/// Formats the date that is `days` after the Unix epoch, with the text `time` before the era.
+/// Formats the date `days` days after the Unix epoch as PostgreSQL does. The text `time` is
+/// inserted after the date and before any ` BC` suffix.
 pub(super) fn format_date(days: i64, time: &str) -> Option<String> {
     let days = days.checked_sub(CYCLE_START_DAYS)?;
     let within = Span::new().try_days(days.rem_euclid(CYCLE_DAYS)).ok()?;

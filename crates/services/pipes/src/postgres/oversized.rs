@@ -6,7 +6,8 @@
 use super::{Cell, Change, PgOutputDecoder, Reader, Table};
 use crate::pipe_record::Item;
 
-/// The name of the header that marks a substitute. Its value is the size of the row in bytes.
+/// The name of the header that marks the placeholder event for a row that was too large to read.
+/// Its value is the size of the row in bytes.
 const OVERSIZED: &str = "__keld.oversized";
 
 /// If `item` stands in for an oversized row, returns the stage and reason for its dead-letter record.
@@ -20,8 +21,9 @@ pub fn oversized_row_error(item: &Item) -> Option<(String, String)> {
 }
 
 impl PgOutputDecoder {
-    /// The substitute for a change of `bytes` bytes at `lsn`, whose message starts with `prefix`.
-    /// Returns `None` if that is not the start of an insert, update or delete.
+    /// Builds the placeholder event for the change at `lsn`, which is too large to read. `bytes` is
+    /// the size of its `pgoutput` message, and `prefix` is the start of that message. Returns
+    /// `None` unless the message is an insert, update or delete.
     pub fn oversized_change(
         &mut self,
         prefix: &[u8],
@@ -43,7 +45,8 @@ impl PgOutputDecoder {
         Some(Change { of: self, table, is_snapshot: false, now_ms }.substitute(op, &cells, bytes))
     }
 
-    /// The substitute for a snapshot row of `bytes` bytes that starts with `values`.
+    /// Builds the placeholder event for a snapshot row that is too large to read. `bytes` is the
+    /// row's size, and `values` are its leading column values.
     pub fn oversized_row(
         &self,
         table: &Table,

@@ -55,11 +55,13 @@ const ARRAYS: [(u32, u32); 16] = [
 /// it as in microseconds.
 const INFINITE_US: [(&str, i64); 2] = [("infinity", i64::MAX), ("-infinity", i64::MIN)];
 
-/// The same in milliseconds. Older versions of Debezium use these numbers in both units.
+/// The two infinite values of PostgreSQL's `timestamp`, each with the number that Debezium encodes
+/// it as in milliseconds. Older versions of Debezium use these numbers for microseconds too.
 const INFINITE_MS: [(&str, i64); 2] =
     [("infinity", 9_223_372_036_825_200_000), ("-infinity", -9_223_372_036_832_400_000)];
 
-/// The same for `date`. Both numbers are far outside PostgreSQL's range of dates.
+/// The two infinite values of PostgreSQL's `date`, each with the number that Debezium encodes it
+/// as. Both numbers are far outside PostgreSQL's range of dates.
 const INFINITE_DATES: [(&str, i64); 2] =
     [("infinity", 2_146_033_979), ("-infinity", -2_147_472_691)];
 
@@ -294,7 +296,8 @@ impl Type {
     }
 }
 
-/// The number that stands for `text`, if that is one of the infinite values in `numbers`.
+/// Returns Debezium's number for `text` if that is `infinity` or `-infinity`, looked up in the
+/// table `numbers`.
 fn infinity(numbers: &[(&str, i64)], text: &str) -> Option<Value> {
     numbers.iter().find(|(name, _)| *name == text).map(|(_, number)| (*number).into())
 }

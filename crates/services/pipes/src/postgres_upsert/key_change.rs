@@ -13,7 +13,9 @@ use super::{TargetColumn, TargetTable, Writable, assignments};
 use crate::pipe_record::Item;
 use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY, identifier, literal, quoted};
 
-/// The SQL that creates the table of parked rows. `content` maps column names to their text.
+/// The SQL that creates `keld_moved_rows`, the table in which the delete event of a primary key
+/// change saves the old row for the insert event. Its column `content` maps the row's column names
+/// to their values as text.
 pub const CREATE_MOVED_ROWS: &str =
     "CREATE TABLE IF NOT EXISTS keld_moved_rows (change bytea PRIMARY KEY, content json)";
 
@@ -21,7 +23,8 @@ pub const CREATE_MOVED_ROWS: &str =
 pub(super) enum KeyChange {
     /// Run this statement, and then apply the event as usual.
     Prepare(String),
-    /// Complete the insert from the parked row that this SQL expression identifies.
+    /// Complete the insert event with the TOAST values of the old row, which the delete event saved
+    /// in `keld_moved_rows`. Holds the SQL expression that identifies the saved row.
     Unpark(String),
 }
 
@@ -39,8 +42,9 @@ impl TargetTable {
         self.is_ordered && self.has_writable_key()
     }
 
-    /// Returns `None` unless `item`, whose primary key is `key`, is an event of a key change that
-    /// needs more than a delete or an upsert.
+    /// Decides how to apply `item`, whose primary key is `key`, if it is the delete or the insert
+    /// event of a primary key change. Returns `None` for any other record, and if a plain delete or
+    /// upsert is enough.
     pub(super) fn key_change(&self, item: &Item, key: &Fields) -> Option<KeyChange> {
         if !self.can_update_key() && !has_unchanged(item) {
             return None;
@@ -87,7 +91,9 @@ impl TargetTable {
         )))
     }
 
-    /// Appends the statements that upsert `row` with the `unchanged` columns of the parked row `id`.
+    /// Appends the SQL that completes a primary key change by upserting the new `row`. The
+    /// `unchanged` TOAST columns, which `row` lacks, are copied from the old row, which is saved
+    /// under `id` in the table `keld_moved_rows`.
     pub(super) fn unpark(
         &self,
         id: &str,

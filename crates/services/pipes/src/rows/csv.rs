@@ -11,17 +11,17 @@ use super::input::{Input, decode};
 use super::{InputState, Row, RowError, RowFormat, RowOptions, missing_key};
 use crate::pipe_record::Payload;
 
-/// The separators that are detected. The later one wins a tie, because column names more often
-/// contain the earlier one.
+/// The CSV separators that can be detected. If two are equally frequent, the later one in this list
+/// wins, because column names more often contain the earlier one.
 const SEPARATORS: [u8; 4] = *b"|,;\t";
 
 /// The maximum size of a header row in bytes. The header is stored with each checkpoint.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
-/// The maximum number of columns.
+/// The maximum number of columns in CSV input.
 const COLUMNS_MAX: usize = 16_384;
 
-/// The layout of the input, as far as it is known.
+/// The separator and column names of CSV input, as far as they have been detected.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Header {
@@ -165,7 +165,8 @@ impl CsvParser {
         }
     }
 
-    /// Passes more of the current row to the tokenizer. Returns whether the row has ended.
+    /// Feeds `bytes`, the next part of the current CSV row, to the tokenizer. Returns whether the
+    /// row has ended.
     fn scan(&mut self, mut bytes: &[u8], separator: u8) -> bool {
         if self.reader.as_ref().is_some_and(|(_, known)| *known != separator) {
             self.reader = None;
@@ -194,8 +195,8 @@ impl CsvParser {
         self.ends.clear();
     }
 
-    /// Returns the pending bytes up to the next line break as an invalid row, so that one missing
-    /// quote does not take the following rows with it. A long line is returned in parts.
+    /// Returns the buffered bytes up to the next line break as an invalid row, so that one missing
+    /// quote does not invalidate the following rows too. A long line is returned in parts.
     fn reject_line(
         &mut self,
         input: &mut Input,
@@ -215,8 +216,9 @@ impl CsvParser {
         Some(Row::invalid(input.line(), input.take(length), error))
     }
 
-    /// The separator in `text`, a row of one field, if it suggests that `separator` is wrong: the
-    /// latter was detected in a title, or the user named one that the header does not have.
+    /// Returns another separator that occurs in `text`, a row that parsed as a single field, if
+    /// that suggests that `separator` is wrong. Either `separator` was detected in a title line, or
+    /// the user chose one that the header does not contain.
     fn other_separator(&self, text: &[u8], separator: u8, options: &RowOptions) -> Option<u8> {
         let other = detect_separator(text, true, separator).filter(|it| *it != separator)?;
         let is_detected = options.format == RowFormat::Csv { separator: None };

@@ -1,5 +1,5 @@
-//! The unread bytes of a row reader in an ASCII-compatible encoding, with their position in the
-//! original input.
+//! Buffers the unread input of a CSV or JSON reader in an ASCII-compatible encoding, and tracks its
+//! position in the original input.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,25 +12,27 @@ use serde::{Deserialize, Serialize};
 use super::RowOptions;
 use crate::line_framing::Encoding;
 
-/// A place in the input.
+/// A position in CSV or JSON input, with the parser state that is needed to resume there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Cursor {
-    /// The number of bytes before it, in the input's own encoding.
+    /// The number of input bytes before the cursor, counted in the input's original encoding.
     pub(super) position: u64,
-    /// The number of line breaks before it.
+    /// The number of line breaks in the input before the cursor.
     pub(super) lines: u64,
-    /// Whether it follows a carriage return, so that a line feed ends no further line.
+    /// Whether the byte before the cursor is a carriage return. A line feed at the cursor then
+    /// completes a CRLF, and is not counted as another line break.
     pub(super) is_after_return: bool,
-    /// Whether it is inside a CSV line whose start was already returned.
+    /// Whether the cursor is inside a CSV line whose first part was already returned.
     pub(super) is_in_row: bool,
-    /// Whether it is inside a top-level JSON array.
+    /// Whether the cursor is inside a top-level JSON array.
     pub(super) is_in_array: bool,
     /// The scanner's state inside an oversized JSON item whose start was already returned.
     pub(super) in_item: Option<Nesting>,
 }
 
-/// How deep a place is inside a JSON value.
+/// The JSON scanner's state at one input position: the bracket depth, and whether it is inside a
+/// string or an escape sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Nesting {
     pub(super) depth: u64,
@@ -43,7 +45,7 @@ pub(super) struct Input {
     /// Transcodes UTF-16 to UTF-8. Other input is buffered as it is.
     decoder: Option<Decoder>,
     pending: BytesMut,
-    /// The place of the first pending byte.
+    /// The input position of the first buffered byte that has not been consumed yet.
     pub(super) cursor: Cursor,
     read_position: u64,
 }
@@ -82,7 +84,8 @@ impl Input {
         &self.pending
     }
 
-    /// The number of the line on which the first pending byte is, from 1.
+    /// Returns the line number, starting at 1, of the first buffered byte that has not been
+    /// consumed yet.
     pub(super) fn line(&self) -> u64 {
         self.cursor.lines + 1
     }

@@ -14,7 +14,7 @@ pub(super) struct JsonScanner {
     /// How many pending bytes belong to the current item so far.
     scanned: usize,
     nesting: Nesting,
-    /// The place after the opening bracket of an array that has just begun.
+    /// The input position just after the `[` of a top-level JSON array that has just begun.
     pub(super) array_start: Option<Cursor>,
 }
 

@@ -109,7 +109,8 @@ fn user(name: &str, is_admin: bool) -> Requester {
     Requester { user: Owner::named(&format!("User:{name}")), is_admin }
 }
 
-/// Makes a change as `writer`, for `requester` if given. Returns the users who then limit pipe `a`.
+/// Applies `change` as if `writer` had written it, on behalf of `requester` if given. Returns the
+/// names of the users whose ACLs then limit the pipe `a`.
 fn change_as(
     state: &mut State,
     change: &Change,

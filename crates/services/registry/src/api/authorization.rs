@@ -34,8 +34,9 @@ impl RequestContext<'_> {
         Ok(caller.require_either(on_topic(operation, &resource_name(subject)), topic)?)
     }
 
-    /// Parses a subject name and follows its alias. The caller needs the route's operation on both,
-    /// or an alias on one's own subject would open any other.
+    /// Parses a subject name and follows its alias. The caller must be authorized for the route's
+    /// operation on both the alias and its target. Otherwise an alias on the caller's own subject
+    /// would give access to any other subject.
     pub(super) fn authorized_subject(&self, name: &str) -> Result<Subject, RegistryError> {
         let named = Subject::parse(name, self.context)?;
         self.require(self.operation, &named)?;
@@ -63,8 +64,8 @@ impl RequestContext<'_> {
             || self.state.holders(context, id).iter().any(|(name, _)| self.allows_name(name))
     }
 
-    /// The error for a schema that [`Self::allows_id`] denies. The audit log names one of its
-    /// subjects, and the message does not.
+    /// Builds the error for a schema ID that [`Self::allows_id`] denies. One of the schema's
+    /// subjects is named in the audit log, but not in the message to the client.
     pub(super) fn denied_id(&self, context: &str, id: i32) -> RegistryError {
         let holders = self.state.holders(context, id);
         let subject = holders.first().map(|(name, _)| Subject::of_record(name));

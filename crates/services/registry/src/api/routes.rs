@@ -13,26 +13,31 @@ use keld_http::access::{Identity, Route, Rule};
 
 type Outcome = Result<RequestOutcome, RegistryError>;
 
-/// A handler, by the parameters that it takes from the path.
+/// The handler of a Schema Registry route. The variants differ in the path parameters that the
+/// handler takes.
 #[derive(Clone, Copy)]
 enum Handler {
-    /// None. The response describes the server.
+    /// A handler without path parameters, whose response describes the server.
     Server(fn(&ServerInfo) -> RequestOutcome),
-    /// None. The response lists what the caller may see.
+    /// A handler without path parameters, whose response lists only the entries that the caller may
+    /// see.
     List(fn(&RequestContext<'_>) -> Outcome),
-    /// A schema ID or GUID, which the lookup authorizes, or the name of a schema context.
+    /// A handler that takes one string from the request path: a schema ID, a GUID or the name of a
+    /// schema context. For an ID or a GUID, the schema lookup does the authorization.
     Key(fn(&RequestContext<'_>, &str) -> Outcome),
-    /// A subject.
+    /// A handler that takes the subject from the request path.
     Subject(fn(&RequestContext<'_>, &Subject) -> Outcome),
-    /// A subject and a version.
+    /// A handler that takes the subject and the version from the request path.
     Version(fn(&RequestContext<'_>, &Subject, &str) -> Outcome),
-    /// The optional subject or schema context of a config or mode.
+    /// A handler for a config or registry mode. It takes the subject or schema context from the
+    /// request path, or `None` if the path names neither.
     Scope(fn(&RequestContext<'_>, Option<&str>) -> Outcome),
 }
 
 const READ: Rule = Resource(Describe);
 
-/// Changes that affect every subject. Modes count, because `IMPORT` lets a client choose schema IDs.
+/// The access rule for changes that affect every subject. It also covers changes of the registry
+/// mode, because `IMPORT` mode lets a client choose schema IDs.
 const ADMINISTER: Rule = Cluster(AlterConfigs);
 
 #[rustfmt::skip]
@@ -88,14 +93,15 @@ pub(crate) fn api_routes() -> impl Iterator<Item = Route> {
     ROUTES.iter().map(Route::description)
 }
 
-/// The rule of a request's route. Only an authenticated caller learns that there is no such route.
+/// Returns the access rule of the route that matches a request. An unknown route requires
+/// authentication, so that only an authenticated caller learns that it does not exist.
 pub(crate) fn rule_of(method: &str, path: &[String]) -> Rule {
     Route::find(ROUTES, method, &split_context(path).1)
         .map_or(Authenticated, |(route, _)| route.rule)
 }
 
-/// Finds the request's route, authorizes its subject and runs its handler. The HTTP layer has
-/// already applied a rule that names the cluster.
+/// Finds the request's route, authorizes the subject in its path, and runs its handler. If the
+/// route requires a cluster ACL, the HTTP layer has already checked it.
 pub(super) fn dispatch(
     state: &State,
     call: &ApiRequest,
@@ -153,7 +159,8 @@ fn server_version(about: &ServerInfo) -> RequestOutcome {
     RequestOutcome::read(ServerVersionResponse { version: &about.version, commit_id: "" })
 }
 
-/// Clients ask for the edition. Keld has only one.
+/// Responds to the clients' request for the registry's deployment edition. Keld has only one
+/// edition.
 fn deployment(_about: &ServerInfo) -> RequestOutcome {
     RequestOutcome::read(DeploymentResponse { attributes: ["opensource"] })
 }

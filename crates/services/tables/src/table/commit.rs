@@ -17,7 +17,8 @@ use crate::manifest::{self, Manifest, ManifestDraft, SnapshotNumbers};
 use crate::partition::PartitionSpec;
 use crate::schema::{Schema, fields_json};
 
-/// New files are added to a manifest of Keld's while it has fewer entries than this.
+/// A commit adds its files to an existing Keld-written manifest only while that manifest has fewer
+/// entries than this.
 const FILES_MAX: usize = 200;
 
 /// The changes that one commit makes to a table.
@@ -33,7 +34,8 @@ pub struct TableChange {
     pub removed: BTreeSet<String>,
     /// The table properties to set. They must not have changed since `base`.
     pub properties: BTreeMap<String, String>,
-    /// The isolation level. A commit since `base` to the same files or properties always conflicts.
+    /// Which concurrent commits conflict with this change. At any level, a commit after `base`
+    /// conflicts if it touched the same files or table properties.
     pub isolation: Isolation,
     /// Whether the commit keeps the table's rows as they are.
     pub is_rewrite: bool,
@@ -41,18 +43,20 @@ pub struct TableChange {
     pub(crate) spec: PartitionSpec,
     /// The data files that new delete files refer to.
     pub(crate) referenced: BTreeSet<String>,
-    /// Further properties that must not have changed.
+    /// Further table properties that this change depends on. A concurrent commit that changed one
+    /// of them is a conflict.
     pub(crate) watched: Vec<String>,
 }
 
 /// The kinds of concurrent commits that conflict with a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Isolation {
-    /// No further ones.
+    /// Only a concurrent commit to the same files or table properties conflicts.
     Files,
-    /// Those that add delete files, which may refer to rows that the change moves.
+    /// A concurrent commit that adds delete files also conflicts, because they may refer to rows
+    /// that this change moves to other files.
     NoNewDeletes,
-    /// All that add a snapshot.
+    /// Every concurrent commit that adds a snapshot conflicts.
     SameSnapshot,
 }
 
@@ -93,14 +97,15 @@ pub enum CommitError {
 #[derive(Default)]
 struct Manifests {
     all: Vec<Manifest>,
-    /// The locations and contents of the new ones.
+    /// The locations and contents of the manifest files that the commit must write.
     new: Vec<(String, Vec<u8>)>,
-    /// The locations of those that the snapshot no longer lists.
+    /// The locations of the previous manifests that the new snapshot no longer lists.
     replaced: Vec<String>,
 }
 
 impl TableChange {
-    /// A change that does nothing yet. Fails if Keld cannot write the table's partitions.
+    /// Starts an empty change on top of the table version `base`. Fails if Keld does not support
+    /// the table's partition spec.
     pub fn new(base: &Arc<Table>) -> Result<Self, TableError> {
         Ok(Self {
             base: Arc::clone(base),
@@ -145,7 +150,8 @@ impl Table {
         self.document.to_string().into_bytes()
     }
 
-    /// The next version with another schema and no other change.
+    /// Returns the next version of the table's metadata, with `schema` as its schema and the same
+    /// snapshots.
     fn successor(&self, schema: &Schema, context: CommitContext) -> Self {
         let mut next = self.clone();
         let document = &mut next.document;

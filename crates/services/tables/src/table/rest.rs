@@ -35,7 +35,8 @@ impl Table {
         request.to_string().into_bytes()
     }
 
-    /// The body of the request that registers this version of a table without a catalog.
+    /// Builds the body of the REST request that registers this table version in a catalog under
+    /// `name`. The table was written without a catalog so far.
     pub fn register_request(&self, name: &str) -> Vec<u8> {
         let location = format!("{}/{}", self.location, Self::path_of(self.version()));
         json!({ "name": name, "metadata-location": location }).to_string().into_bytes()
@@ -104,7 +105,8 @@ impl Table {
         json!({ "requirements": requirements, "updates": updates }).to_string().into_bytes()
     }
 
-    /// Whether this version has a snapshot that is later than all that `other` has had.
+    /// Whether this table version has a higher last sequence number than `other`, which means that
+    /// it has committed a later snapshot.
     pub fn is_ahead_of(&self, other: &Self) -> bool {
         let sequence = |table: &Self| table.document["last-sequence-number"].as_i64();
         sequence(self) > sequence(other)
@@ -118,7 +120,8 @@ impl Table {
     }
 }
 
-/// The entries of `list` that `new` has and `old` lacks.
+/// Returns the entries of the array field `list` that are in the metadata document `new` but not in
+/// `old`. Entries are matched by their field `id`.
 fn added<'a>(
     old: &'a Value,
     new: &'a Value,
@@ -129,7 +132,9 @@ fn added<'a>(
     items(&new[list]).iter().filter(move |entry| !known.iter().any(|known| known[id] == entry[id]))
 }
 
-/// The ID that selects a schema or spec. -1 stands for the last added, which a catalog may renumber.
+/// Returns the ID with which an update request selects the schema or partition spec `wanted`. That
+/// is -1, meaning "last added", if the same request adds it, because the catalog may assign it
+/// another ID.
 fn selected(old: &Value, new: &Value, list: &str, id: &str, wanted: &Value) -> Value {
     let is_last_added = added(old, new, list, id).last().is_some_and(|entry| entry[id] == *wanted);
     if is_last_added { (-1).into() } else { wanted.clone() }

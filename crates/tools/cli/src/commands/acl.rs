@@ -150,7 +150,8 @@ pub(super) fn print_changed(
     }
 }
 
-/// Prints the removed ACLs, which is `[]` in JSON if none matched, and then fails in that case.
+/// Prints the removed ACLs, and fails if there are none. In that case JSON output is still printed,
+/// as `[]`.
 pub(super) fn print_removal(
     terminal: &mut Terminal,
     form: OutputFormat,

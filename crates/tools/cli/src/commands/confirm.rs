@@ -32,7 +32,8 @@ impl Connect {
         if typed == name { Ok(()) } else { Err(wrong("its name was not typed")) }
     }
 
-    /// Like [`Self::confirm`], but on a terminal it also asks for other clusters.
+    /// Like [`Self::confirm`], but in an interactive terminal it also asks for confirmation (`y/N`)
+    /// if the cluster is not marked as production.
     pub(super) fn confirm_on_any_cluster(&self, terminal: &mut Terminal, what: &str) -> Outcome {
         if !terminal.is_interactive || self.yes.is_some() || self.production_name()?.is_some() {
             return self.confirm(terminal, what);

@@ -132,7 +132,7 @@ pub(super) struct Consume {
     connect: Connect,
 }
 
-/// The range of the partitions to read.
+/// Where `keld consume` starts and stops reading each partition.
 struct ReadRange {
     start: Start,
     /// The exclusive end time. The command also stops at the current end offsets.
@@ -351,7 +351,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     Ok(closed?)
 }
 
-/// Whether the newest records of any topic are encoded with a schema.
+/// Whether any of `topics` holds records in the Schema Registry wire format, judged by a sample of
+/// its newest records.
 async fn has_schemas(
     terminal: &mut Terminal,
     client: &Client,
@@ -369,7 +370,8 @@ async fn has_schemas(
     Ok(false)
 }
 
-/// The end offsets: the first record at or after `until_ms`, or else the current end.
+/// Returns the offset at which reading stops in each partition: that of the first record with a
+/// timestamp at or after `until_ms`, or else the partition's current end offset.
 async fn ends(
     admin: &Admin,
     partitions: &[TopicPartition],
@@ -383,13 +385,14 @@ async fn ends(
     }
 }
 
-/// ScanTotals statistics.
+/// Counts of the records and bytes that `keld consume` has scanned, and its progress.
 struct ScanTotals {
-    /// Whether to report the statistics. True when a filter is set.
+    /// Whether `keld consume` prints these scan statistics. True when a record filter is set.
     is_reported: bool,
     records: u64,
     bytes: u64,
-    /// Remaining offsets by partition. `all` is the initial total.
+    /// The number of offsets that are still to be scanned in each partition. The field `all` holds
+    /// their sum at the start of the scan.
     left: BTreeMap<TopicPartition, u64>,
     all: u64,
 }

@@ -1,4 +1,4 @@
-//! `keld restore`.
+//! `keld restore`: restores topics or a whole cluster from the object store.
 
 use clap::Args;
 use keld_catalog::{Id, PlanRequest, Source};

@@ -227,7 +227,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
     Ok(())
 }
 
-/// Prints reports as JSON, or as one sentence each.
+/// Prints `reports` as JSON, or in text output as one line per report, formatted by `line`.
 fn print_lines<T: serde::Serialize>(
     terminal: &mut Terminal,
     form: OutputFormat,

@@ -34,7 +34,7 @@ pub(super) struct RefreshLoop {
 }
 
 impl Watch {
-    /// Starts the loop and prints the first header.
+    /// Starts the refresh loop of `--watch`, and prints the header of the first run.
     pub(super) fn start(&self, terminal: &mut Terminal, env: &Env) -> Result<RefreshLoop, Failure> {
         let seconds = self.watch.map(Duration::from_secs);
         let again = seconds.map(|every| Ok((every, Stop::on_signals(env)?)));
@@ -54,7 +54,8 @@ impl RefreshLoop {
         terminal.line(format!("{time}, every {} s", every.as_secs()));
     }
 
-    /// Call after each run. Returns the command's outcome, or `None` when it is time to run again.
+    /// Ends one run of a command, whose result is `answer`. Returns the command's final outcome, or
+    /// `None` when it is time for `--watch` to run it again.
     pub(super) async fn end(
         &mut self,
         terminal: &mut Terminal,

@@ -3,7 +3,8 @@
 use super::*;
 use crate::options::Argument;
 
-/// The words that give `spec` on a command line, with a value that is unique to it.
+/// Returns the command-line words that set the option `spec`, with a value that no other option
+/// has.
 fn words(spec: &OptionSpec) -> Vec<String> {
     let flag = format!("--{}", spec.name);
     match spec.argument {
@@ -12,8 +13,8 @@ fn words(spec: &OptionSpec) -> Vec<String> {
     }
 }
 
-/// Parses every ordered pair of `specs` with `parse`. A flag can only affect its neighbour, so the
-/// pairs stand for all orders.
+/// Calls `parse` on every ordered pair of the options in `specs`. A flag can affect only the flag
+/// next to it, so checking pairs covers all orders.
 fn check_pairs(name: &str, specs: &[OptionSpec], parse: impl Fn(&[&OptionSpec]) -> Options) {
     for first in specs {
         for second in specs.iter().filter(|second| second.name != first.name) {

@@ -110,7 +110,8 @@ async fn offsets(
     Ok(())
 }
 
-/// A topic pattern with a partition filter.
+/// One entry of the topic and partition selection of `kafka-get-offsets`: a topic pattern with a
+/// partition filter.
 struct Rule {
     topic: Regex,
     partitions: Partitions,

@@ -21,7 +21,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("streams", "Only streams groups."),
 ];
 
-/// Minimum column width.
+/// The minimum width of a column in the output table of `kafka-groups`, in characters.
 const WIDTH_MIN: usize = 20;
 
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];

@@ -1,7 +1,7 @@
 //! Plans and prints `--reset-offsets` for `kafka-consumer-groups`, `kafka-share-groups` and
 //! `kafka-streams-groups`.
 
-mod file;
+mod csv_file;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// The names of the options that select all topics and specific topics.
+    /// Returns the names of two command-line options: the one that selects all topics, and the one
+    /// that selects specific topics.
     const fn scopes(self) -> (&'static str, &'static str) {
         match self {
             Self::Consumers | Self::Shares => ("all-topics", "topic"),
@@ -262,7 +263,7 @@ impl Resetter<'_> {
 
     async fn read_file(&mut self, group: &GroupId, path: &str) -> Result<Plan, Failure> {
         let single = self.options.all("group").len() == 1;
-        match file::parse(&user_files::text(path)?, group, single)? {
+        match csv_file::parse(&user_files::text(path)?, group, single)? {
             Some(wanted) => self.within_range(wanted).await,
             None => {
                 self.terminal.line(format!("\nError: No reset plan for group {group} found"));
@@ -361,7 +362,7 @@ pub(super) fn csv(plans: &BTreeMap<GroupId, Plan>, single: bool) -> String {
     for (group, plan) in plans {
         for (partition, offset) in plan {
             if !single {
-                text.push_str(&format!("{},", csv_field(&file::guard_formula(group.as_str()))));
+                text.push_str(&format!("{},", csv_field(&csv_file::guard_formula(group.as_str()))));
             }
             text.push_str(&format!("{},{},{offset}\n", partition.topic, partition.partition));
         }
@@ -439,7 +440,7 @@ mod tests {
             let group = GroupId::new(name);
             let text = csv(&BTreeMap::from([(group.clone(), plan.clone())]), false);
             assert_eq!(text, format!("{field},t,0,5\n\n"));
-            assert_eq!(file::parse(&text, &group, false).expect("valid"), Some(plan.clone()));
+            assert_eq!(csv_file::parse(&text, &group, false).expect("valid"), Some(plan.clone()));
         }
     }
 

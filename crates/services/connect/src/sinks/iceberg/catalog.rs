@@ -12,7 +12,8 @@ use super::storage::{CommitOutcome, TableStore};
 /// The maximum number of attempts for a commit that conflicts with other writers.
 pub(super) const ATTEMPTS_MAX: u32 = 100;
 
-/// One table, and the way to commit to it.
+/// One Iceberg table, and the means of committing to it: a REST catalog or the table's own
+/// directory.
 pub(super) struct Catalog {
     pub(super) settings: Arc<Settings>,
     pub(super) store: TableStore,
@@ -117,7 +118,8 @@ impl Catalog {
         Ok(Arc::clone(self.cached.insert(Arc::new(table))))
     }
 
-    /// Repairs the files by which readers find the current version of a table without a catalog.
+    /// Updates the version hint files, by which query engines find the current version of a table
+    /// without a catalog.
     pub(super) async fn update_hint(&self) -> Result<(), String> {
         match self.rest {
             Some(_) => Ok(()),

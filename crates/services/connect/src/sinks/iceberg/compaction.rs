@@ -102,7 +102,9 @@ impl Compactor<'_> {
         Ok(Ok(()))
     }
 
-    /// Replaces `files` with one file in `change`. The outer error is one of the storage.
+    /// Merges the data `files` into one new file, and records the replacement in `change`. The
+    /// inner error means that the rows of an input file cannot be copied. The outer error is any
+    /// other failure, such as one of the storage.
     async fn rewrite(
         &self,
         files: &[DataFile],
@@ -127,7 +129,8 @@ impl Compactor<'_> {
         store.put_all(file, &mut change.added).await.map(Ok)
     }
 
-    /// Commits a rewrite. After a conflict, a later flush tries again.
+    /// Commits a compaction, and removes the delete files that it leaves unused. A conflict with
+    /// another writer is not an error: a later flush compacts again.
     async fn commit(&mut self, mut change: TableChange) -> Result<(), String> {
         let unused = self.index.unused_deletes(&change.base, &change.removed);
         change.removed.extend(unused);

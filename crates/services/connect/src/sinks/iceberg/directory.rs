@@ -80,8 +80,9 @@ pub(super) async fn has_catalog_commits(store: &TableStore) -> Result<bool, Stri
     Ok(files.iter().any(|file| file.name.contains(".metadata.json")))
 }
 
-/// Points the files for readers at the current version. Some query engines trust the hint alone,
-/// and a writer may have been killed before updating it, or have overwritten a newer one.
+/// Updates `version-hint.text` and `latest.metadata.json` to the table's current version, because
+/// some query engines rely on the hint alone. The hint can be stale if a writer was killed before
+/// updating it, or overwrote a newer one.
 pub(super) async fn update_hint(store: &TableStore) -> Result<(), String> {
     let mut hint = hint(store).await?;
     loop {

@@ -45,7 +45,7 @@ pub enum RenameError {
         /// The topic's name.
         topic: String,
     },
-    /// The table cannot be read or changed, or refuses the name.
+    /// The table cannot be read or changed, or the column name is not accepted. Holds the reason.
     #[error("{0}")]
     Failed(String),
 }

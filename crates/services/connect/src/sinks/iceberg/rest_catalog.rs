@@ -116,8 +116,9 @@ impl RestTable {
         table.ok_or_else(|| self.failed("create", &response) + &namespace_error)
     }
 
-    /// Commits the versions that a pipe without a catalog wrote after `table` was registered.
-    /// Their records would otherwise be lost, because the consumer group has moved past them.
+    /// Brings the catalog up to date if a pipe without a catalog wrote newer versions of `table`
+    /// after it was registered. The records in those versions would otherwise be lost, because the
+    /// consumer group has already committed offsets past them.
     pub(super) async fn catch_up(
         &mut self,
         table: &Table,

@@ -16,15 +16,16 @@ use keld_transport::timer;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
-/// The response limit allows for the metadata of a table with many snapshots.
+/// The timeout and the maximum response size of a catalog request. The size allows for the metadata
+/// of a table with many snapshots.
 const LIMITS: RequestLimits =
     RequestLimits { timeout: Duration::from_secs(30), body_bytes_max: 256 << 20 };
 
 /// The longest `Retry-After` that is honoured.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// The longest `Retry-After` for which a call waits. During a longer one, calls fail without a
-/// request, so that the pipe's status shows the delay.
+/// The longest `Retry-After` delay that a catalog call sleeps through. During a longer delay, calls
+/// fail without sending a request, so that the pipe's status shows the delay.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The maximum number of characters of the catalog's error message that are shown.
@@ -55,12 +56,13 @@ enum Authentication {
     SigV4(AwsSigner),
 }
 
-/// The part of the catalog's configuration that shapes URLs.
+/// The URL prefix and namespace separator from an Iceberg REST catalog's configuration, which are
+/// needed to build request URLs.
 #[derive(Clone)]
 struct Routes {
-    /// The URL up to and including the prefix.
+    /// The catalog's base URL, including the path prefix from the catalog's configuration.
     base: String,
-    /// The encoded separator between the levels of a namespace.
+    /// The URL-encoded separator between the levels of an Iceberg namespace.
     separator: String,
 }
 
@@ -169,8 +171,9 @@ impl RestClient {
         &self.uri
     }
 
-    /// Sends a request to `namespaces/LEVELS/REST`, or to `namespaces` if `levels` is empty. A request
-    /// with a body is a `POST`.
+    /// Sends a request to the catalog path `namespaces/{levels}/{rest}`, where `levels` are the
+    /// parts of a namespace's name. If `levels` is empty, the path is `namespaces`. A request with
+    /// a `body` is a `POST`.
     pub(super) async fn call(
         &mut self,
         levels: &[String],

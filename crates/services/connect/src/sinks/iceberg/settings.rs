@@ -183,7 +183,8 @@ pub(super) const KIND: Kind = Kind {
     ],
 };
 
-/// The validated settings of a pipe, with the clients that they describe.
+/// The validated settings of a `table` sink, with the storage and catalog clients that they
+/// configure.
 pub(super) struct Settings {
     pub(super) env: Env,
     /// The name prefix of the table properties that store this pipe's offsets.

@@ -16,13 +16,16 @@ use crate::postgres::captured_tables;
 /// The cached column types of one topic.
 #[derive(Default)]
 pub(super) struct SourceTypes {
-    /// The fields that have been looked up, including those that the source table lacks.
+    /// The record field names for which the column types were last looked up, including names that
+    /// the source table lacks.
     fields: BTreeSet<String>,
     hint: Option<Arc<TypeHint>>,
 }
 
 impl SourceTypes {
-    /// Returns the types for the records of `batch`. They are read again when a new field appears.
+    /// Returns the column types of the PostgreSQL table from which the records of `batch` were
+    /// captured. The types are cached, and are reloaded when a record has a field that was not seen
+    /// before.
     pub(super) async fn hint(
         &mut self,
         client: &Client,

@@ -16,7 +16,7 @@ use crate::worker_context::AllowedDirectories;
 /// transfer of a large file.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Opens the stores of a pipe's tables.
+/// Opens the file store of each Iceberg table that a pipe writes.
 pub(super) struct Storage {
     env: Env,
     folders: AllowedDirectories,
@@ -172,7 +172,8 @@ pub(super) enum CommitOutcome {
     Conflict,
     /// The catalog refused the commit for this reason. No version refers to the new files.
     Rejected(String),
-    /// The snapshot is not in the table's current version, but may have been committed and expired
-    /// since. Its files must not be deleted.
+    /// It is unknown whether the commit succeeded. Its snapshot is not in the table's current
+    /// version, but may have been committed and expired since. Its files must therefore not be
+    /// deleted.
     Unknown,
 }

@@ -48,8 +48,8 @@ where
     runtime.block_on(run).expect("the test passes");
 }
 
-/// Prepares a commit that stands for one row at the time `second`. The commit retains replaced
-/// snapshots for one second.
+/// Prepares a test commit at the time `second`. Instead of writing a row, it sets the table
+/// property `row.SECOND`. The commit retains replaced snapshots for one second.
 fn prepare(table: &Arc<Table>, second: i64) -> Commit {
     let mut change = TableChange::new(table).expect("supported");
     change.properties.insert(format!("row.{second}"), String::new());
@@ -67,8 +67,8 @@ async fn append(writer: &mut Catalog, seconds: std::ops::RangeInclusive<i64>) {
     }
 }
 
-/// Asserts that the files for readers name the current version, which has the rows `1..=count` and
-/// no others.
+/// Asserts that the version hint and `latest.metadata.json` refer to the table's current version,
+/// and that this version has exactly the rows `1..=count`.
 async fn assert_rows(writer: &mut Catalog, count: u64) {
     writer.evict();
     let table = writer.current().await.expect("loaded");

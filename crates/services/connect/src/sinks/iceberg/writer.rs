@@ -29,22 +29,23 @@ pub(super) struct PartitionBuffer {
 }
 
 impl PartitionBuffer {
-    /// The next offset according to the table: 0 if it has none, or that of an earlier topic of the
-    /// same name.
+    /// Returns the partition's next offset to write, as the Iceberg table's properties store it.
+    /// Returns 0 if they store none, or if the offset belongs to a deleted topic of the same name.
     fn committed(&self, table: &keld_tables::Table) -> i64 {
         let stored = table.property(&self.property).and_then(stored_offset);
         stored.filter(|(topic_id, _)| *topic_id == self.topic_id).map_or(0, |(_, next)| next)
     }
 }
 
-/// Writes one table.
+/// Commits the buffered records of one topic to its Iceberg table.
 pub(super) struct TableWriter {
     settings: Arc<Settings>,
     catalog: Catalog,
     index: RowIndex,
 }
 
-/// The rows of one commit.
+/// The rows that one Iceberg commit writes: plain rows in append mode, or the net changes in upsert
+/// mode.
 enum PendingRows {
     Append(Vec<PendingRow>),
     Upsert(Box<ChangeSet>),
@@ -71,7 +72,8 @@ impl TableWriter {
         self.catalog.evict();
     }
 
-    /// The layout by which records are accepted.
+    /// Returns the mapping of records to the table's columns, which decides whether a record is
+    /// accepted. It may be based on a stale version of the table.
     pub(super) async fn layout(&mut self) -> Result<Layout, String> {
         Ok(Layout::new(&self.settings.rules, &self.catalog.recent().await?)?)
     }
@@ -99,7 +101,7 @@ impl TableWriter {
         Compactor { catalog: &mut self.catalog, index: &mut self.index }
     }
 
-    /// Merges the small files of these topic partitions.
+    /// Merges the small Iceberg data files that hold the records of these Kafka partitions.
     pub(super) async fn compact(&mut self, partitions: &[i32]) -> Result<(), String> {
         self.compactor().compact(partitions).await
     }
@@ -120,7 +122,8 @@ impl TableWriter {
         ))
     }
 
-    /// Returns false if the table has changed in a way that needs new files.
+    /// Makes one attempt to commit the buffered rows to the table. Returns false if a concurrent
+    /// commit made the written files outdated, so that the caller must try again.
     async fn try_flush(
         &mut self,
         buffers: &BTreeMap<TopicPartition, PartitionBuffer>,
@@ -190,7 +193,8 @@ impl TableWriter {
         self.catalog.commit(change).await
     }
 
-    /// Finds the stored rows that `set` replaces, and the values that it inherits.
+    /// Searches the table's data files for the rows that the change set `set` replaces, and for the
+    /// unchanged TOAST values that its new rows take from them.
     async fn search(
         &mut self,
         mut set: Box<ChangeSet>,

@@ -18,7 +18,8 @@ pub(super) fn table_name(setting: &str, topic: &str) -> String {
     }
 }
 
-/// Returns the name of the captured table if `topic` cannot spell it, as with `Order Lines`.
+/// Returns the name of the source table whose changes go to `topic`, if that name has characters
+/// that were replaced in the topic's name, as in `Order Lines`.
 pub(super) async fn source_name(client: &Client, topic: &str) -> Result<Option<String>, String> {
     let name = captured_tables::table(client, topic).await?.and_then(|table| table.name);
     let is_replaced = |letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter);
@@ -55,8 +56,9 @@ pub(super) async fn columns(
     Ok(columns)
 }
 
-/// Gives each time column the precision of the source column that `topic` captures, if there is one.
-/// Records have milliseconds or microseconds, depending on that precision.
+/// Sets the precision of each time column in `columns` to that of the same column in the source
+/// table whose changes go to `topic`, if that is known. The precision decides whether the records
+/// hold milliseconds or microseconds.
 pub(super) async fn adopt_source_precision(
     client: &Client,
     topic: &str,

@@ -21,7 +21,8 @@ const ROUND_BYTES: usize = 4 << 20;
 /// The number of leading bytes that fingerprint a file, to detect inode reuse.
 pub(super) const HEAD_BYTES: usize = 256;
 
-/// The maximum number of files per pipe, which bounds open file descriptors.
+/// The maximum number of files that one `file` source tails, which bounds its open file
+/// descriptors.
 const FILES_MAX: usize = 1000;
 
 /// The identity of a file, which survives a rename.

@@ -6,7 +6,8 @@ use keld_pipes::{CLASS, DecimalMark, Item, Options, Pipe, PipeDirection, Transfo
 
 use crate::pipe_context::PipeContext;
 
-/// The settings that apply to only some formats, with those formats.
+/// The `file` source's settings that apply to only some values of `source.format`, each with those
+/// values.
 const FORMATS_BY_SETTING: [(&str, &[&str]); 8] = [
     ("events", &["lines"]),
     ("level.scale", &["lines"]),
@@ -18,7 +19,7 @@ const FORMATS_BY_SETTING: [(&str, &[&str]); 8] = [
     ("decimal", &["csv", "tsv"]),
 ];
 
-/// How to read rows, or `None` if the source reads log lines.
+/// Returns the options for reading CSV or JSON rows, or `None` if the source reads log lines.
 pub(super) fn row_options(
     options: &Options,
     bytes_max: usize,
@@ -73,8 +74,9 @@ pub(super) fn format_hint(path: &str, head: &[u8]) -> Option<String> {
     ))
 }
 
-/// If `job` reads rows into one topic that has a value schema, returns its pipe with a `convert`
-/// step for that schema.
+/// Returns a copy of the pipe with an added `convert` transform, if its `file` source reads CSV or
+/// JSON into a single topic that has a registered value schema. Returns `None` otherwise, and if
+/// the pipe already has such a transform.
 pub(crate) async fn with_topic_schema(job: &PipeContext) -> Result<Option<Pipe>, String> {
     let PipeDirection::In { kind, options, to, .. } = &job.pipe.way else { return Ok(None) };
     let has_one_topic = !to.contains(CLASS) && job.pipe.steps.iter().all(|it| it.topic().is_none());

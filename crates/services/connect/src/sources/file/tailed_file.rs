@@ -22,7 +22,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// save such rows, but a program that is still writing may have stopped in the last column.
 const LAST_ROW_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a renamed or deleted file is still polled, since its writer may still have it open.
+/// How long a renamed or deleted file is still polled, since the program that writes it may still
+/// have it open.
 const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
 /// The stored record of how far the `file` source has read one file, with the file's fingerprint.
@@ -51,8 +52,8 @@ struct RowPosition {
 struct TailedRows {
     options: RowOptions,
     reader: RowReader,
-    /// Rows that end before this position are dropped. With `source.from=end`, they are still
-    /// parsed to find the header and the start of the next row.
+    /// CSV or JSON rows that end before this byte position are dropped. With `source.from=end`, the
+    /// existing rows are still parsed, to find the header and the start of the first new row.
     skip_until: u64,
     /// Whether the last read found no more bytes.
     is_at_end: bool,

@@ -56,7 +56,8 @@ pub(super) struct SourceRecord {
     pending: BTreeSet<u32>,
 }
 
-/// The source's entries in the positions topic.
+/// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and
+/// the record of its replication slot.
 pub(super) struct StoredState {
     pub(super) position: Option<WalPosition>,
     pub(super) source: SourceRecord,
@@ -114,7 +115,8 @@ pub(super) struct Checkpoint<'a> {
     pub(super) stall_warning: Option<String>,
     /// The stored description of each captured table, by topic.
     tables: BTreeMap<String, CapturedTable>,
-    /// The changes of `tables` that are stored with the next records.
+    /// Updates to the table descriptions in `tables` that are not stored yet. They are committed
+    /// together with the next change records.
     unsaved_tables: Vec<Position>,
 }
 
@@ -147,8 +149,10 @@ impl<'a> Checkpoint<'a> {
         })
     }
 
-    /// Stores the description of `table` with the next records. If another table has its topic, as
-    /// happens to non-ASCII names of equal length, appends a hash of the name to the topic.
+    /// Queues the name and columns of `table` to be stored with the next change records.
+    ///
+    /// If another table already uses the same topic, appends a hash of the table's name to
+    /// `table.topic`. Such collisions happen between non-ASCII names of equal length.
     pub(super) fn describe_table(&mut self, table: &mut Table) {
         let name = Some((table.schema.clone(), table.name.clone()));
         if self.tables.get(&table.topic).is_some_and(|it| it.name.is_some() && it.name != name) {

@@ -20,7 +20,7 @@ const STOP_POLL: Duration = Duration::from_millis(100);
 /// The SQLSTATE of an attempt to drop a slot that a connection is using.
 const OBJECT_IN_USE: &str = "55006";
 
-/// The objects that a `postgres` source has recorded as its own.
+/// The replication slot and publications that a `postgres` source has recorded as its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OwnedObjects {
     pipe: String,
@@ -44,7 +44,8 @@ impl OwnedObjects {
         Ok(slot.map(|slot| Self { pipe, slot, server, publications }))
     }
 
-    /// The SQL with which an administrator drops the objects.
+    /// Returns the SQL statements with which an administrator drops the source's replication slot,
+    /// publications and event trigger.
     pub(crate) fn statements(&self) -> Vec<String> {
         let mut statements = vec![self.drop_slot()];
         statements.extend(self.publications.iter().map(|name| drop_publication(name)));

@@ -14,11 +14,13 @@ pub(crate) const NEEDS_SUPERUSER: &str =
 /// The privileges that the user of a `postgres` source lacks.
 #[derive(Default)]
 pub(crate) struct MissingPrivileges {
-    /// The statements without which the source cannot start.
+    /// The SQL statements that grant the missing privileges, without which the source cannot start.
     pub(crate) grants: Vec<String>,
-    /// The statement without which row-level security fails the snapshot of some table.
+    /// The SQL statement that an administrator must run if row-level security would make the
+    /// snapshot of a table fail.
     pub(crate) row_security: Option<String>,
-    /// Whether the source has to publish all tables, and may not.
+    /// Whether the source must create a publication for all tables, which only a superuser may do,
+    /// and its database user is not a superuser.
     pub(crate) needs_superuser: bool,
 }
 

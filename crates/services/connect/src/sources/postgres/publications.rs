@@ -242,7 +242,8 @@ impl Publications {
         Ok(())
     }
 
-    /// Collects warnings about a publication that the pipe does not manage.
+    /// Returns the tables of a PostgreSQL publication that the pipe does not manage, and adds any
+    /// problems with that publication to `warnings`.
     async fn inspect(
         &self,
         control: &mut PgConnection,

@@ -109,7 +109,8 @@ impl ServerIdentity {
         Ok(Self { system, database, timeline, wal_end: parse_lsn(&wal_end)? })
     }
 
-    /// The value of [`SlotClaim::server`].
+    /// Identifies the server and database as `SYSTEM/DATABASE`, the form that [`SlotClaim::server`]
+    /// stores.
     pub(super) fn name(&self) -> String {
         format!("{}/{}", self.system, self.database)
     }
@@ -324,7 +325,8 @@ impl SlotSnapshot {
     }
 }
 
-/// Reports what the creation of a slot is waiting for, and fails if the server stops responding.
+/// Runs while PostgreSQL creates a replication slot. It periodically reports in the pipe's status
+/// that the slot is waiting for open transactions to end. Fails if the server stops responding.
 async fn watch_creation(ctx: &SourceContext, config: &PgConfig) -> Result<Infallible, String> {
     let env = &ctx.place.env;
     timer::sleep(&*env.clock, CREATION_POLL).await;

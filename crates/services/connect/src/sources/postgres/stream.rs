@@ -88,9 +88,11 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Returns the last written transaction if the slot has no record of its confirmation. The
-    /// server then either crashed, or was restored from a copy of its files and has reused the
-    /// LSNs. Only in the first case can it send that transaction again.
+    /// Returns the last PostgreSQL transaction that was written to topics, if the slot's confirmed
+    /// LSN does not cover it.
+    ///
+    /// There are two causes. If the server crashed, it can send that transaction again. If it was
+    /// restored from a copy of its files, it has reused the LSNs and cannot.
     async fn unconfirmed_commit(
         &mut self,
         position: WalPosition,

@@ -22,7 +22,8 @@ Examples:
 
 To execute the advised plan once: keld cluster rebalance --advised --execute";
 
-/// The number of moves per table. JSON output has more.
+/// The maximum number of partition moves that one table of the text output lists. JSON output lists
+/// more.
 const ROWS_MAX: usize = 20;
 
 #[derive(Debug, Args)]

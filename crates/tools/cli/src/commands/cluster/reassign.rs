@@ -247,7 +247,7 @@ fn print_execution(terminal: &mut Terminal, form: OutputFormat, report: &Executi
     }
 }
 
-/// Prints one row per change.
+/// Prints a reassignment plan as a table with one row per partition change.
 fn print_plan(terminal: &mut Terminal, form: OutputFormat, plan: &PlanReport) {
     if form == OutputFormat::Json {
         return terminal.report(plan);
@@ -284,7 +284,8 @@ fn print_notes(terminal: &mut Terminal, plan: &PlanReport) {
     }
 }
 
-/// A one-line summary of the data volume and estimated duration.
+/// Summarizes a reassignment plan in one line: the replicas and bytes to copy, the estimated
+/// duration and the preferred leader changes.
 fn summary(plan: &PlanReport) -> String {
     let changes = || plan.leaders.iter().chain(&plan.moves);
     let reordered = changes().filter(|it| it.copies() == 0 && it.from.first() != it.to.first());

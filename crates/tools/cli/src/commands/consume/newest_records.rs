@@ -58,7 +58,9 @@ impl Reading<'_> {
         self.receiving.write(&kept, None, print).await
     }
 
-    /// Reads the last `length` offsets of each partition's unread range.
+    /// Reads the last `length` offsets of the range that is still unread in each partition of
+    /// `open`. Matching records are collected in `kept`, which needs to retain only the newest
+    /// `count`.
     async fn read_stretch(
         &mut self,
         open: &mut BTreeMap<TopicPartition, Left>,

@@ -31,12 +31,14 @@ pub(in crate::commands) struct Delete {
 #[derive(Serialize)]
 struct Deleted {
     done: String,
-    /// The SQL that drops what the pipe has left in its database.
+    /// The SQL statements that drop the objects which the deleted pipe has left in its PostgreSQL
+    /// database.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cleanup_sql: Vec<String>,
 }
 
-/// Returns `None` for another kind of pipe, and for invalid settings, which the caller reports.
+/// Parses `settings` as a pipe with a `postgres` source or sink. Returns `None` for any other pipe,
+/// and for invalid settings, which the caller reports.
 fn postgres_pipe(
     admin: &Admin,
     name: &str,

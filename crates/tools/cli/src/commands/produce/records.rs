@@ -12,14 +12,15 @@ use keld_ops::kcat_format::unescape;
 #[derive(Debug)]
 pub(super) struct Records<'a> {
     verb: &'a Produce,
-    /// The fields common to all records.
+    /// A record with the fields that all produced records share, from which each one is built.
     template: ProducerRecord,
     key_delimiter: Vec<u8>,
     /// The number of lines read.
     number: u64,
     /// The count of lines without a key delimiter, and the number of the first.
     without_key: Option<(u64, u64)>,
-    /// The source topic named in the JSON lines.
+    /// The name of the topic from which the records were originally consumed, if the JSON input
+    /// lines give it.
     origin: Option<String>,
 }
 
@@ -29,7 +30,8 @@ impl<'a> Records<'a> {
         Ok(Self { verb, template, key_delimiter, number: 0, without_key: None, origin: None })
     }
 
-    /// A hint if `line` is the first, and shows that the user may have forgotten `--format`.
+    /// Returns a hint to use `--format` if `line` is the first line of the input and looks like CSV
+    /// or a JSON array.
     pub(super) fn format_hint(&self, line: &[u8]) -> Option<String> {
         let is_plain = self.number == 0 && !self.verb.json && self.key_delimiter.is_empty();
         is_plain.then(|| self.verb.rows.hint(self.verb.file.as_deref(), line))?

@@ -68,8 +68,8 @@ pub(super) struct RowArgs {
 }
 
 impl RowArgs {
-    /// How to read rows, or `None` for lines. `line_flag` is a given flag that applies only to
-    /// lines.
+    /// Returns the options for reading CSV or JSON rows, or `None` if the input is read as plain
+    /// lines. `line_flag` names a flag that the user gave and that is valid only for plain lines.
     pub(super) fn options(&self, line_flag: Option<&str>) -> Result<Option<RowOptions>, Failure> {
         let format = match self.format {
             None | Some(InputFormat::Lines) => None,
@@ -169,7 +169,7 @@ impl Occurrences {
 
 /// Converts rows to records and sends them.
 pub(super) struct RowSender {
-    /// The fields common to all records.
+    /// A record with the fields that all produced records share, from which each one is built.
     template: ProducerRecord,
     schema: Option<RegisteredSchema>,
     is_transactional: bool,

@@ -12,8 +12,8 @@ use serde_json::json;
 const COLUMNS: [&str; 7] =
     ["topic", "partition", "local_start", "local_size", "remote_size", "segments", "upload_lag"];
 
-/// Prints the sizes of the tiered partitions, then each leader's use of the store, then the faults.
-/// Prints nothing if no partition is tiered.
+/// Prints the sizes of the tiered partitions, then each leader's use of the object store, then any
+/// tiering problems. Prints nothing if no partition is tiered.
 pub(super) fn print(terminal: &mut Terminal, partitions: &[PartitionInfo]) {
     let mut rows = ReportTable::new(&COLUMNS);
     let (mut stores, mut problems) = (BTreeMap::new(), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! The tables of `--describe`, as Kafka's tool prints them.
+//! Formats the output tables of `kafka-consumer-groups --describe`, as Kafka's tool prints them.
 
 use std::collections::BTreeMap;
 

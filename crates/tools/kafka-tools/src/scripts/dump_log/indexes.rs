@@ -191,7 +191,8 @@ fn newest_timestamp(batch: &RecordBatch) -> Result<i64, Failure> {
     Ok(newest)
 }
 
-/// Reads big-endian numbers. Returns zeros past the end, which fixed-size entries never reach.
+/// A reader of big-endian numbers in an index or snapshot entry. It returns zeros past the end,
+/// which never happens because entries have a fixed size.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {

@@ -69,7 +69,8 @@ fn title(path: &Path) -> Result<String, Failure> {
     }
 }
 
-/// Upper bound on the preallocated zeros at the end of an active segment of format version 2.
+/// The maximum number of preallocated zero bytes at the end of an active segment. An all-zero tail
+/// up to this size is the end of the log, not corruption.
 const ZEROS_AHEAD_MAX: u64 = 3 << 20;
 
 /// Reads the record batches of a log segment file in order, and stops before an incomplete batch.

@@ -1,4 +1,4 @@
-//! Tests of the dump: every line as Kafka's tool prints it.
+//! Tests that `kafka-dump-log` prints every line as Kafka's tool does.
 
 use bytes::Bytes;
 use keld_record::{BatchBuilder, Compression, Header, Record};

@@ -1,4 +1,4 @@
-//! The tool's JSON files.
+//! Parses the JSON input files of `kafka-reassign-partitions`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! The tables of `--list` and `--describe`, as Kafka's tool prints them.
+//! Formats the output tables of `kafka-share-groups --list` and `--describe`, as Kafka's tool
+//! prints them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Tests of the tables: every line as Kafka's tool prints it.
+//! Tests that the output tables of `kafka-consumer-groups` match those of Kafka's tool line by
+//! line.
 
 use keld_types::{BrokerId, GroupId, PartitionIndex, TopicName, TopicPartition};
 

@@ -7,10 +7,10 @@ use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
 use crate::change_event::UNCHANGED;
+use crate::column_mapping::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME};
 use crate::data_file::{Content, EncodedFile, OffsetRange, Partition};
 use crate::datum::{Datum, has_nanoseconds};
 use crate::error::TableError;
-use crate::layout::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME};
 use crate::parquet_writer::{FileWriter, ROW_GROUP_BYTES_MAX};
 use crate::record::{Origin, PendingRow, Row, ValueFormat};
 use crate::schema::{ColumnType, Field};
@@ -30,7 +30,7 @@ pub fn write_data_files(
         layout,
         stored,
         format: layout.value_format(),
-        partition_column: layout::partition_column(&change.schema),
+        partition_column: column_mapping::partition_column(&change.schema),
         columns: columns.iter().enumerate().map(|(index, it)| (&*it.name, (index, it))).collect(),
     };
     let mut files: BTreeMap<(i32, Partition), (OffsetRange, FileWriter)> = BTreeMap::new();
@@ -146,7 +146,7 @@ impl RowEncoder<'_> {
                 let value = value.clone().map_or(Datum::Null, Datum::Bytes);
                 Datum::Struct(vec![Datum::text(&lossless_text(name)), value])
             });
-            set(HEADERS, layout::headers_type(), Datum::List(headers.collect()));
+            set(HEADERS, column_mapping::headers_type(), Datum::List(headers.collect()));
         }
     }
 }

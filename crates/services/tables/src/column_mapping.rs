@@ -61,7 +61,8 @@ const METADATA_COLUMNS: [(&str, ColumnType); 5] = [
 /// The table property that stores the [`Mode`].
 const MODE: &str = "keld.mode";
 
-/// Each pass over the rows can widen a type one step further, and there are five steps.
+/// The maximum number of passes over a batch's rows to infer column types. Each pass can widen a
+/// type by one step, and a type can be widened at most five times.
 const PASSES_MAX: usize = 6;
 
 /// How records change a table.
@@ -95,7 +96,8 @@ impl Mode {
     }
 }
 
-/// The settings of a pipe that shape its tables.
+/// The settings of a `table` sink that decide the columns, mode and partitioning of its Iceberg
+/// tables.
 #[derive(Clone, Debug, Default)]
 pub struct ColumnRules {
     /// How records change the table.
@@ -104,15 +106,17 @@ pub struct ColumnRules {
     pub declared: BTreeMap<String, TypeHint>,
     /// Whether objects and arrays become struct and list columns instead of JSON text.
     pub is_nested: bool,
-    /// Whether a value that does not fit goes to `_other`, instead of its record being refused.
+    /// Whether a value that does not fit its column is stored in the column `_other`. If false, its
+    /// record is rejected.
     pub keeps_mismatches: bool,
-    /// The size in bytes up to which a table is rewritten to widen a column.
+    /// The maximum size in bytes of a table whose data files may be rewritten to widen a column.
     pub rewrite_bytes_max: i64,
     /// The transform and the column by which to partition. `None` keeps the table's spec.
     pub partitioning: Option<(TimeTransform, String)>,
 }
 
-/// The rules of a pipe, applied to one version of a table.
+/// Maps records to the columns of one version of an Iceberg table, according to the pipe's column
+/// rules.
 #[derive(Clone, Debug)]
 pub struct Layout {
     rules: Arc<ColumnRules>,
@@ -120,16 +124,19 @@ pub struct Layout {
     /// Whether an earlier release created the table.
     is_legacy: bool,
     may_rewrite: bool,
-    /// The IDs that a partition spec, a sort order or the row identifier refers to.
+    /// The IDs of the Iceberg fields that the table's partition specs, sort orders or identifier
+    /// fields refer to.
     pinned: BTreeSet<i32>,
 }
 
-/// The schema that a table needs for some rows.
+/// The evolved Iceberg schema that can store a batch of rows, and whether existing data files stay
+/// valid under it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Evolution {
     /// Existing data files stay valid.
     Extended(Schema),
-    /// A column has a new ID, so all data files must be rewritten first.
+    /// A column was replaced by one with a new field ID, so all data files must be rewritten before
+    /// this schema can be used.
     Replaced(Schema),
 }
 
@@ -173,7 +180,8 @@ impl Schema {
         Ok(renamed)
     }
 
-    /// This replacement of `old`, with text for each type that needs a rewrite.
+    /// Returns this schema, an evolution of `old`, with `string` in place of each changed type that
+    /// requires data files to be rewritten.
     pub fn with_text_fallback(mut self, old: &Self) -> Self {
         for (old, new) in old.fields.iter().zip(&mut self.fields) {
             evolution::fall_back_to_text(&old.kind, &mut new.kind);
@@ -183,7 +191,8 @@ impl Schema {
 }
 
 impl Layout {
-    /// Fails if the table was written in another mode.
+    /// Applies the pipe's column `rules` to a version of its table. Fails if the table was written
+    /// with another `sink.mode` (append or upsert).
     pub fn new(rules: &Arc<ColumnRules>, table: &Arc<Table>) -> Result<Self, TableError> {
         let mode = table.property(MODE);
         let stored =
@@ -204,7 +213,8 @@ impl Layout {
         })
     }
 
-    /// The columns whose declared type has no effect, because they already have another one.
+    /// Returns the columns for which the pipe's settings declare a type that is ignored, because
+    /// the column already exists with another type.
     pub fn ignored_declarations(&self) -> impl Iterator<Item = &str> {
         let is_ignored = |(name, hint): &(&String, &TypeHint)| {
             let column = self.table.schema().find(name);
@@ -217,7 +227,8 @@ impl Layout {
         self.is_legacy
     }
 
-    /// Whether the pipe fills a column of this name itself.
+    /// Whether `name` is a metadata column, such as `_offset`, that the pipe fills itself instead
+    /// of from the record's fields.
     pub(crate) fn is_own(&self, name: &str) -> bool {
         let optional = if self.rules.mode == Mode::Append { HEADERS } else { LSN };
         name.starts_with('_')
@@ -236,8 +247,9 @@ impl Layout {
         }
     }
 
-    /// How a field's value is encoded: as its schema says, or else as the pipe's settings do. A
-    /// plain `long` in the schema has no time unit, so a declared one applies.
+    /// Returns the declared type and encoding of the field `name`, from the record's schema or else
+    /// from the pipe's settings. If only the settings give an encoding, they win. For example, they
+    /// supply the time unit for a plain `long` in the schema.
     pub(crate) fn hint<'a>(&'a self, fields: &'a Fields, name: &str) -> Option<&'a TypeHint> {
         let (of_schema, declared) = (fields.hint(name), self.rules.declared.get(name));
         let has_encoding = |hint: &&TypeHint| hint.encoding() != Encoding::Plain;
@@ -305,7 +317,8 @@ impl Layout {
         Ok(row)
     }
 
-    /// The type with which `column` stores `value`. The error advises the user.
+    /// Returns the type to which `column` must be widened to store `value`. If it cannot be
+    /// widened, the error is advice for the user.
     fn widen(
         &self,
         column: &Field,
@@ -339,7 +352,8 @@ impl Layout {
         }
     }
 
-    /// Adds and widens columns for `rows`.
+    /// Returns the table's schema with the columns added or widened that are needed to store
+    /// `rows`.
     pub fn evolve(&self, rows: &[PendingRow]) -> Evolution {
         let committed = self.table.schema();
         let mut schema = committed.clone();
@@ -409,7 +423,9 @@ impl Layout {
         }
     }
 
-    /// Limits the type of a new column to those that the table uses.
+    /// Replaces the type of a new column by a simpler one where the table needs that. Nested types
+    /// become strings unless they are enabled, and a table from an earlier Keld release gets only a
+    /// few basic types.
     fn simplify(&self, kind: &mut ColumnType) {
         *kind = match kind {
             _ if kind.is_nested() && (self.is_legacy || !self.rules.is_nested) => {
@@ -425,7 +441,8 @@ impl Layout {
         };
     }
 
-    /// Starts a change of the table that uses `schema`, and the configured partitioning.
+    /// Starts a table change that sets the table's schema to `schema` and applies the pipe's
+    /// configured partitioning.
     pub fn change(&self, schema: Schema) -> Result<TableChange, TableError> {
         let mut change = TableChange::new(&self.table)?;
         if let Some((transform, name)) = &self.rules.partitioning {
