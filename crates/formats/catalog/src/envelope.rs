@@ -13,7 +13,7 @@ const VERSION: u32 = 1;
 /// A catalog object that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// The object is not what a broker wrote.
+    /// The catalog object is corrupt: its JSON is invalid or its checksum is wrong.
     #[error("it is damaged ({0})")]
     Damaged(String),
     /// A later version of Keld wrote the object.

@@ -1,4 +1,5 @@
-//! Ids as the catalog stores them.
+//! IDs of topics, catalogs and broker processes, in the form in which the restore catalog stores
+//! them.
 
 use keld_types::{TopicId, TopicIdPartition, Uuid};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,8 @@ pub struct Id(pub Uuid);
 pub type PartitionKey = (Id, i32);
 
 impl Id {
-    /// The key of a partition.
+    /// Converts a partition to the pair of topic ID and index that identifies it in the restore
+    /// catalog.
     pub fn of_partition(id: TopicIdPartition) -> PartitionKey {
         (id.topic_id.into(), id.partition.get())
     }

@@ -10,30 +10,33 @@
 
 use crate::id::{Id, PartitionKey};
 
-/// The directory that has one subdirectory per catalog.
+/// The object store directory that has one subdirectory per restore catalog.
 pub const CATALOGS: &str = "keld/catalog/clusters";
 
-/// The directory of a catalog's metadata versions.
+/// Returns the object store directory that holds a restore catalog's snapshots of the cluster
+/// metadata.
 pub fn metadata(catalog: Id) -> String {
     format!("{CATALOGS}/{catalog}/metadata")
 }
 
-/// The directory of a catalog's marks.
+/// Returns the object store directory that holds a restore catalog's marks (offset checkpoints).
 pub fn marks(catalog: Id) -> String {
     format!("{CATALOGS}/{catalog}/marks")
 }
 
-/// The directory of a compacted partition's copies.
+/// Returns the object store directory that holds the backup copies of a compacted partition.
 pub fn copies((topic, partition): PartitionKey) -> String {
     format!("keld/catalog/copies/{topic}/{partition}")
 }
 
-/// The key of the version in `directory` that was written at `time_ms`.
+/// Returns the object key of the metadata snapshot or offset checkpoint in `directory` that was
+/// written at `time_ms`.
 pub fn version(directory: &str, time_ms: i64) -> String {
     format!("{directory}/{time_ms:015}.json")
 }
 
-/// The time of a version, from its name within its directory.
+/// Parses the write time, in Unix milliseconds, from the file name `<time>.json` of a metadata
+/// snapshot or offset checkpoint.
 pub fn version_time(name: &str) -> Option<i64> {
     name.strip_suffix(".json")?.parse().ok()
 }

@@ -1,40 +1,47 @@
-//! A mark: the offsets of all partitions and groups at one time, and the transactions committed
-//! since the previous mark.
+//! A mark is a checkpoint in the restore catalog. It holds the offsets of all partitions and groups
+//! at one time, and the transactions committed since the previous mark.
 
 use crate::id::{Id, PartitionKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Partition offsets by topic id and partition index.
+/// The log offsets of partitions at a checkpoint, by topic ID and partition index.
 pub type PartitionMarks = BTreeMap<Id, BTreeMap<i32, PartitionMark>>;
 
-/// The state of a cluster at one time.
+/// A checkpoint for restores: the offsets of all partitions and groups at one time, and the
+/// transactions committed since the previous checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Mark {
-    /// When the offsets had been read, in Unix milliseconds.
+    /// The time by which the brokers had reported this checkpoint's offsets, in Unix milliseconds.
     pub time_ms: i64,
-    /// The time of the mark that this one continues.
+    /// The time of the previous mark (offset checkpoint), in Unix milliseconds. `None` for the
+    /// first mark.
     pub previous_ms: Option<i64>,
-    /// Whether `commits` has every transaction with a commit marker below this mark's end offsets
-    /// that began to commit after the previous mark. If it does, all earlier transactions have all
-    /// their markers below these end offsets.
+    /// Whether the list `commits` is complete. It is complete if it has every transaction that
+    /// began to commit after the previous mark (offset checkpoint) and has a commit marker below
+    /// this mark's end offsets. All earlier transactions then have all their markers below these
+    /// end offsets.
     pub has_all_commits: bool,
-    /// The offsets of the partitions.
+    /// Each partition's log start offset, last stable offset and high watermark at the time of this
+    /// checkpoint.
     pub partitions: PartitionMarks,
-    /// The committed transactions that span several partitions or include group offsets.
+    /// The transactions committed since the previous checkpoint that span several partitions or
+    /// include group offsets.
     pub commits: Vec<Commit>,
     /// The committed offsets of the groups.
     pub groups: Vec<GroupOffsets>,
 }
 
 impl Mark {
-    /// The offsets of one partition, if the mark has it.
+    /// Returns one partition's log offsets at this checkpoint, or `None` if the checkpoint lacks
+    /// the partition.
     pub fn partition(&self, (topic, index): PartitionKey) -> Option<&PartitionMark> {
         self.partitions.get(&topic)?.get(&index)
     }
 }
 
-/// A partition's offsets, stored as an array in the order of the fields.
+/// A partition's log offsets at a checkpoint. It is serialized as a JSON array, in the order of the
+/// fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "PartitionRow", into = "PartitionRow")]
 pub struct PartitionMark {
@@ -44,7 +51,8 @@ pub struct PartitionMark {
     pub stable: i64,
     /// The high watermark.
     pub end: i64,
-    /// The offset below which the store had the records, or 0 if unknown.
+    /// The offset below which the partition's records were in the object store at this checkpoint,
+    /// or 0 if unknown.
     pub stored: i64,
     /// The leader epoch.
     pub leader_epoch: i32,
@@ -83,9 +91,9 @@ pub struct GroupOffsets {
     pub group: String,
     /// The group's partition of `__consumer_offsets`.
     pub shard: i32,
-    /// Whether that partition has transactional producers.
+    /// Whether the group's partition of `__consumer_offsets` has transactional producers.
     pub transactional: bool,
-    /// The offsets.
+    /// The group's committed offset in each partition.
     pub offsets: Vec<CommittedOffset>,
 }
 
@@ -98,7 +106,7 @@ pub struct CommittedOffset {
     pub partition: i32,
     /// The offset of the next record to consume.
     pub offset: i64,
-    /// The client's metadata.
+    /// The metadata string that the client committed with the offset.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }

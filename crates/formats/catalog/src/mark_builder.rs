@@ -1,98 +1,115 @@
-//! Builds marks from the brokers' reports, and decides whether a mark lists all commits.
+//! Builds marks (offset checkpoints) from the brokers' reports, and decides whether a mark lists
+//! all committed transactions.
 //!
-//! A round first collects offsets from every broker, and then commits. A coordinator reports only
-//! once the commits that it had begun are complete. So every commit marker below a collected offset
-//! belongs to a reported commit, unless a coordinator moved, restarted or lost track of a marker.
+//! A collection round first asks every broker for its offsets, and then for its transaction
+//! commits. A transaction coordinator reports only once the commits that it had begun are complete.
+//! So every commit marker below a collected offset belongs to a reported commit, unless a
+//! coordinator moved, restarted or lost track of a marker.
 
 use crate::id::{Id, PartitionKey};
 use crate::mark::{Commit, GroupOffsets, Mark, PartitionMarks};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most commits that wait for a mark while the store is down: about 50 MB.
+/// The maximum number of transaction commits that are buffered for the next mark (offset
+/// checkpoint) while the object store is down. They take about 50 MB.
 const PENDING_COMMITS_MAX: usize = 250_000;
 
-/// The offsets of the partitions and groups that one broker leads.
+/// One broker's report of the log offsets of the partitions that it leads, and the committed
+/// offsets of the groups that it coordinates.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct OffsetsReport {
-    /// The partitions' offsets.
+    /// The log offsets of the partitions that the broker leads.
     pub partitions: PartitionMarks,
     /// The partitions of `__consumer_offsets` that `groups` covers.
     pub group_shards: Vec<i32>,
-    /// The groups' offsets.
+    /// The committed offsets of the groups that the broker coordinates.
     pub groups: Vec<GroupOffsets>,
 }
 
-/// A position in a broker's journal of commits.
+/// A position in a broker's journal of the transaction commits that it has coordinated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JournalPosition {
-    /// The broker process that keeps the journal.
+    /// The ID of the broker process that keeps the journal of transaction commits.
     pub process: Id,
-    /// The number of commits before this position, including those that could not be recorded.
+    /// The number of transaction commits before this journal position, including those that could
+    /// not be recorded.
     pub commits: u64,
 }
 
-/// The commits that one broker coordinated.
+/// One broker's report of the transaction commits that it coordinated.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CommitsReport {
-    /// The position after the last commit.
+    /// The position in the broker's commit journal after the last transaction commit.
     pub end: JournalPosition,
-    /// The recorded commits since the requested position.
+    /// The transaction commits that the broker recorded after the journal position given in the
+    /// query.
     pub commits: Vec<Commit>,
     /// The leader epoch of each partition of `__transaction_state` that the broker serves. Empty if
-    /// an earlier commit is still in progress.
+    /// a transaction commit that began before the query is still in progress.
     pub shards: BTreeMap<i32, i32>,
 }
 
-/// The reports of one round, with what the cluster metadata expects of them.
+/// The brokers' reports from one round of collecting a mark (offset checkpoint), and the partitions
+/// that the reports must cover according to the cluster metadata.
 #[derive(Debug, Default)]
 pub struct Round {
-    /// All partitions that belong in a mark.
+    /// All partitions whose offsets the checkpoint should contain.
     pub partitions: BTreeSet<PartitionKey>,
     /// The partition count of `__consumer_offsets`, or 0 if it does not exist.
     pub group_shards: usize,
     /// The partition count of `__transaction_state`, or 0 if it does not exist.
     pub transaction_shards: usize,
-    /// The first reports.
+    /// The brokers' reports of partition and group offsets, which are collected first.
     pub offsets: Vec<OffsetsReport>,
-    /// The second reports, by broker id.
+    /// The brokers' reports of transaction commits, by broker ID. They are collected after the
+    /// offsets.
     pub commits: BTreeMap<i32, CommitsReport>,
 }
 
-/// The state of the broker that writes marks.
+/// Combines the brokers' reports into marks (offset checkpoints). The broker that writes the marks
+/// to the object store keeps it.
 #[derive(Debug, Default)]
 pub struct MarkBuilder {
-    /// The newest mark in the store, without its commits.
+    /// The newest mark (offset checkpoint) in the object store, without its list of transaction
+    /// commits.
     written: Option<Mark>,
-    /// The last round, whose commits have moved to `pending`.
+    /// The brokers' reports from the last collection round. Their transaction commits have moved to
+    /// `pending`.
     round: Round,
     pending: Vec<Commit>,
     positions: BTreeMap<i32, JournalPosition>,
-    /// The coordinators' leader epochs in the last round in which all reported.
+    /// The leader epoch of each partition of `__transaction_state`, from the last collection round
+    /// in which all transaction coordinators reported.
     coordinators: Option<BTreeMap<i32, i32>>,
-    /// Whether all coordinators reported in the last round.
+    /// Whether all transaction coordinators reported in the last collection round.
     is_settled: bool,
-    /// Whether commits were lost since the last mark of a settled round.
+    /// Whether transaction commits may have gone unrecorded. It is reset when a mark (offset
+    /// checkpoint) is written for a round in which all transaction coordinators reported.
     has_lost_commits: bool,
 }
 
 impl MarkBuilder {
-    /// Continues after the newest mark in the store.
+    /// Makes the next mark (offset checkpoint) follow `newest`, the newest mark in the object
+    /// store.
     pub fn resume(&mut self, newest: Mark) {
         self.written = Some(Mark { commits: Vec::new(), ..newest });
     }
 
-    /// Whether the newest mark in the store lists all commits.
+    /// Whether the newest mark (offset checkpoint) in the object store lists all transactions
+    /// committed since the mark before it.
     pub fn is_complete(&self) -> bool {
         self.written.as_ref().is_some_and(|mark| mark.has_all_commits)
     }
 
-    /// The position from which to request a broker's commits.
+    /// Returns the position in `broker`'s commit journal from which to request its next transaction
+    /// commits.
     pub fn position(&self, broker: i32) -> Option<JournalPosition> {
         self.positions.get(&broker).copied()
     }
 
-    /// Takes a round's reports. Returns whether they cover all partitions and coordinators.
+    /// Takes the brokers' reports from one collection round. Returns whether they cover all
+    /// partitions, group coordinators and transaction coordinators.
     pub fn observe(&mut self, mut round: Round) -> bool {
         let mut shards = BTreeMap::new();
         for (broker, mut report) in std::mem::take(&mut round.commits) {
@@ -129,8 +146,9 @@ impl MarkBuilder {
         topics.any(|partitions| partitions.contains_key(&index))
     }
 
-    /// The mark of the last round, or `None` if it would add nothing to the newest one. Partitions
-    /// and groups that no broker reported keep their previous offsets.
+    /// Builds the mark (offset checkpoint) for the last round of reports. Returns `None` if it
+    /// would add nothing to the newest stored mark. Partitions and groups that no broker reported
+    /// keep their previous offsets.
     pub fn next_mark(&self, time_ms: i64) -> Option<Mark> {
         let (written, reports) = (self.written.as_ref(), &self.round.offsets);
         let mut has_all_commits = self.is_settled && !self.has_lost_commits;
@@ -171,7 +189,8 @@ impl MarkBuilder {
         })
     }
 
-    /// Records that the store has confirmed the result of [`next_mark`](Self::next_mark).
+    /// Records that the checkpoint from [`next_mark`](Self::next_mark) has been written to the
+    /// object store.
     pub fn written(&mut self, mark: Mark) {
         self.pending = Vec::new();
         self.has_lost_commits &= !self.is_settled;

@@ -1,4 +1,5 @@
-//! A version of a cluster's metadata: topics, ACLs and settings. It never contains a secret.
+//! A snapshot of a cluster's metadata for the restore catalog: topics, ACLs and settings. It never
+//! contains a secret.
 
 use crate::id::Id;
 use serde::{Deserialize, Serialize};
@@ -10,13 +11,13 @@ pub type Configs = BTreeMap<String, String>;
 /// The restorable part of a cluster's metadata.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Metadata {
-    /// The id of the cluster that wrote it.
+    /// The ID of the cluster that wrote this metadata snapshot.
     pub cluster_id: String,
     /// All topics except internal ones, by name.
     pub topics: Vec<TopicEntry>,
-    /// Deleted compacted topics whose copies are still in the store.
+    /// Deleted compacted topics whose backup copies are still in the object store.
     pub deleted_topics: Vec<DeletedTopic>,
-    /// All ACLs, which include roles.
+    /// All ACLs, including those that grant roles.
     pub acls: Vec<AclEntry>,
     /// Dynamic settings other than those of topics.
     pub settings: Settings,
@@ -35,30 +36,32 @@ pub struct TopicEntry {
     pub partitions: i32,
     /// The replication factor.
     pub replicas: i16,
-    /// Whether and how the store has the topic's records.
+    /// Whether and how the object store holds the topic's records.
     pub storage: Storage,
     /// The topic's config overrides.
     pub configs: Configs,
-    /// The broker defaults that decide which of the topic's records are kept. A restore sets those
-    /// that differ from the new cluster's.
+    /// The topic's inherited broker defaults that affect which records are kept. A restore sets one
+    /// as a topic config if the new cluster's default differs.
     pub inherited: Configs,
-    /// How long the topic's copies outlive its deletion, in milliseconds.
+    /// How long the topic's backup copies stay in the object store after the topic is deleted, in
+    /// milliseconds.
     pub delete_grace_ms: i64,
 }
 
-/// How the store has a topic's records.
+/// The form in which the object store holds a topic's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Storage {
-    /// As the segments of tiered storage.
+    /// The records are in the remote segments of tiered storage.
     Tiered,
-    /// As copies of a compacted topic.
+    /// The topic is compacted, and its records are in backup copies in the object store.
     Copied,
-    /// Not at all.
+    /// The records are only on the brokers' disks, not in the object store.
     Local,
 }
 
-/// A deleted topic whose copies await deletion.
+/// A deleted compacted topic whose backup copies stay in the object store until its grace period
+/// ends.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DeletedTopic {
     /// The topic's id.
@@ -69,12 +72,13 @@ pub struct DeletedTopic {
     pub expires_ms: i64,
 }
 
-/// An ACL. The enumerations have the names that Kafka's tools accept.
+/// An ACL in the restore catalog. Its resource type, pattern type, operation and permission are
+/// spelled as Kafka's tools accept them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct AclEntry {
     /// The resource type, such as `Topic`.
     pub resource_type: String,
-    /// `Literal` or `Prefixed`.
+    /// The ACL's pattern type: `Literal` or `Prefixed`.
     pub pattern: String,
     /// The resource name or prefix.
     pub name: String,
@@ -104,6 +108,6 @@ pub struct Settings {
 pub struct Quota {
     /// The entity's names by type, such as `user`. `None` is the default entity of that type.
     pub entity: BTreeMap<String, Option<String>>,
-    /// The limits by name.
+    /// The quota limits, by quota name such as `producer_byte_rate`.
     pub values: BTreeMap<String, f64>,
 }

@@ -1,20 +1,22 @@
-//! The plan of a restore, which a broker makes from the store and `keld restore` applies.
+//! The plan of a restore. A broker computes it from the catalog in the object store, and `keld
+//! restore` applies it.
 
 use crate::id::Id;
 use crate::mark::GroupOffsets;
 use crate::metadata::{AclEntry, Configs, Settings, Storage};
 use serde::{Deserialize, Serialize};
 
-/// The selection for which a restore is planned.
+/// A request to plan a restore: the topics, the point in time and other options.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PlanRequest {
     /// The topics to restore. Empty for the whole cluster.
     pub topics: Vec<String>,
-    /// A new name for the only topic.
+    /// A new name for the restored topic, when exactly one topic is restored.
     pub rename: Option<String>,
     /// The catalog to restore from. By default the broker chooses.
     pub source: Option<Id>,
-    /// The point in time, in Unix milliseconds. By default the newest record.
+    /// The point in time to restore to, in Unix milliseconds. `None` restores up to the newest
+    /// record.
     pub at_ms: Option<i64>,
     /// Whether to restore the readable part of a partition that has missing or damaged objects.
     pub salvage: bool,
@@ -22,91 +24,100 @@ pub struct PlanRequest {
     pub partial_transactions: bool,
 }
 
-/// A catalog in the store. A cluster starts a new one after it has lost its disks.
+/// A summary of one restore catalog in the object store. A cluster starts a new catalog after it
+/// has lost its disks, so there can be several.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Source {
     /// The catalog's id.
     pub id: Id,
-    /// The id of the cluster that wrote it.
+    /// The ID of the cluster that wrote the catalog.
     pub cluster_id: String,
-    /// Whether the running cluster writes it.
+    /// Whether this is the catalog that the running cluster writes.
     pub is_current: bool,
-    /// The time of its oldest mark, in Unix milliseconds.
+    /// The time of the catalog's oldest mark (offset checkpoint), in Unix milliseconds.
     pub oldest_ms: i64,
-    /// The time of its newest mark, in Unix milliseconds.
+    /// The time of the catalog's newest mark (offset checkpoint), in Unix milliseconds.
     pub newest_ms: i64,
-    /// The number of topics in its newest metadata.
+    /// The number of topics in the catalog's newest metadata snapshot.
     pub topics: usize,
 }
 
 /// Everything that a restore creates.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Plan {
-    /// The store's location.
+    /// The location of the object store that the restore reads from.
     pub location: String,
     /// The catalog to restore from.
     pub source: Source,
-    /// The time of the mark that the plan is based on, in Unix milliseconds.
+    /// The time of the mark (offset checkpoint) that the restore plan is based on, in Unix
+    /// milliseconds.
     pub mark_ms: i64,
-    /// The topics.
+    /// The topics to restore.
     pub topics: Vec<TopicPlan>,
-    /// The groups' offsets in these topics, within the restored ranges.
+    /// The groups' committed offsets in the restored topics, limited to the restored offset ranges.
     pub groups: Vec<GroupOffsets>,
-    /// The ACLs. Empty unless the whole cluster is restored, like `settings` and `scram_users`.
+    /// The ACLs to restore. This list, `settings` and `scram_users` are empty unless the whole
+    /// cluster is restored.
     pub acls: Vec<AclEntry>,
-    /// The dynamic settings that this cluster does not have yet.
+    /// The dynamic settings in the restore catalog that this cluster does not have yet.
     pub settings: Settings,
-    /// The SCRAM users that this cluster lacks.
+    /// The SCRAM users in the restore catalog that this cluster lacks.
     pub scram_users: Vec<String>,
-    /// The cluster that writes under the store's prefix, if it is not this one.
+    /// The ID of the cluster that owns the object store's key prefix and so may write there. `None`
+    /// unless that is another cluster.
     pub prefix_owner: Option<String>,
     /// Warnings about data that the restore cannot bring back.
     pub warnings: Vec<String>,
 }
 
-/// One topic of a [`Plan`].
+/// The restore of one topic, as part of a [`Plan`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TopicPlan {
     /// The name of the restored topic.
     pub name: String,
     /// The topic's id in the catalog.
     pub source_id: Id,
-    /// The state of that topic name in this cluster.
+    /// Whether this cluster already has a topic with the restored topic's name, and whether this
+    /// restore created it.
     pub target: Target,
-    /// How the store has the records.
+    /// The form in which the object store holds the topic's records.
     pub storage: Storage,
-    /// The replication factor in the catalog.
+    /// The topic's replication factor, as recorded in the restore catalog.
     pub replicas: i16,
-    /// The configs to create the topic with, including those that make its leaders restore it.
+    /// The configs to create the topic with. They include the options that tell its partition
+    /// leaders to restore the records from the object store.
     pub configs: Configs,
     /// The partitions, by index.
     pub partitions: Vec<PartitionPlan>,
 }
 
-/// The state, in the target cluster, of the name of a topic to restore.
+/// Whether the target cluster already has a topic with the name of a topic to restore, and where
+/// that topic came from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// No topic.
+    /// No topic has the name.
     Absent,
-    /// The topic of an interrupted run of the same restore.
+    /// The topic exists, because an interrupted run of the same restore created it.
     Restoring,
-    /// The topic of a finished run of the same restore.
+    /// The topic exists, because an earlier run of the same restore has finished it.
     Restored,
-    /// Another topic.
+    /// An unrelated topic already has the name.
     Exists,
 }
 
-/// One partition of a [`TopicPlan`].
+/// The restore of one partition, as part of a [`TopicPlan`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PartitionPlan {
     /// The first restored offset.
     pub start: i64,
     /// The offset after the last restored one.
     pub end: i64,
-    /// The number of stored offsets that are left out to keep transactions whole.
+    /// The number of offsets in the object store that the restore leaves out, so that no
+    /// transaction is restored in part.
     pub left_out: i64,
-    /// The number of offsets that the partition had at the mark, but the store lacks.
+    /// The number of offsets that the partition had at the catalog's checkpoint, but that the
+    /// object store lacks.
     pub not_stored: i64,
     /// The size of the objects that hold the restored records.
     pub bytes: u64,

@@ -9,28 +9,33 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 const PREFIX: &str = "keld.catalog.";
-/// The size limit of one value. A string of the Kafka protocol has at most 32,767 bytes.
+/// The maximum size in bytes of one config value in a response. A string of the Kafka protocol has
+/// at most 32,767 bytes.
 const LINE_BYTES_MAX: usize = 32_000;
 
-/// A query to a broker. All require ALTER on the cluster.
+/// A query to a broker about the restore catalog or a restore. Every query requires the ALTER
+/// permission on the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CatalogQuery {
-    /// The first step of a mark: the offsets of what the broker leads.
+    /// Asks for the offsets of the broker's partitions and groups. This is the first step of
+    /// collecting a mark (offset checkpoint).
     Offsets,
-    /// The second step of a mark: the commits after a position, which the broker may then forget.
+    /// Asks for the transaction commits after the given journal position, and lets the broker
+    /// forget those before it. This is the second step of collecting a mark (offset checkpoint).
     Commits(Option<JournalPosition>),
-    /// Lists the catalogs in the store.
+    /// Asks for the list of restore catalogs in the object store.
     Sources,
     /// Plans a restore.
     Plan(PlanRequest),
-    /// Brings the broker's part of the catalog up to date.
+    /// Asks the broker to write its pending restore catalog updates to the object store now.
     Flush,
-    /// Makes this cluster the one that writes under the store's prefix.
+    /// Makes this cluster the owner of the object store's key prefix, and so the only cluster that
+    /// may write there.
     TakeOver,
-    /// The state of the partitions that the broker is restoring.
+    /// Asks for the state of the partitions that the broker is restoring.
     Adoptions {
-        /// Whether to retry the partitions that failed.
+        /// Whether to retry the partitions whose restore has failed.
         retry: bool,
     },
 }
@@ -39,23 +44,25 @@ pub enum CatalogQuery {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CatalogResponse {
-    /// The response to `Offsets`.
+    /// The offsets of the broker's partitions and groups, in response to an `Offsets` query.
     Offsets(OffsetsReport),
-    /// The response to `Commits`.
+    /// The transaction commits that the broker coordinated, in response to a `Commits` query.
     Commits(CommitsReport),
-    /// The response to `Sources`, newest first.
+    /// The restore catalogs in the object store, newest first, in response to a `Sources` query.
     Sources(Vec<Source>),
-    /// The response to `Plan`.
+    /// The restore plan, in response to a `Plan` query.
     Plan(Box<Plan>),
-    /// The response to `Adoptions`.
+    /// The state of each partition that the broker is restoring, in response to an `Adoptions`
+    /// query.
     Adoptions(Vec<AdoptionStatus>),
-    /// The response to `Flush` and `TakeOver`.
+    /// A `Flush` or `TakeOver` query has succeeded.
     Done,
     /// The broker is still working. Repeat the query.
     Working {
-        /// The number of finished steps.
+        /// The number of steps of the query's work that are finished. For a restore plan, a step is
+        /// the inspection of one partition.
         done: u64,
-        /// The number of steps, or 0 if unknown.
+        /// The total number of steps in the query's work, or 0 if unknown.
         total: u64,
     },
     /// The query failed.
@@ -66,14 +73,14 @@ pub enum CatalogResponse {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
-    /// The object and the cause.
+    /// The error message, which names what failed and why.
     pub message: String,
-    /// The next step.
+    /// Advice on what the user should do next.
     pub hint: String,
 }
 
 impl Problem {
-    /// Creates an error from its message and the next step.
+    /// Creates an error from its message and a `hint` on what the user should do next.
     pub fn new(message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { message: message.into(), hint: hint.into() }
     }
@@ -86,19 +93,19 @@ pub struct AdoptionStatus {
     pub topic: String,
     /// The partition index.
     pub partition: i32,
-    /// How far the leader is.
+    /// The progress of the partition's restore.
     pub state: AdoptionState,
 }
 
-/// How far a leader has restored a partition.
+/// The progress of a partition's restore, as its leader reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AdoptionState {
-    /// The leader or its followers are not finished.
+    /// The leader is still restoring the partition, or its followers are still catching up.
     Running,
     /// All in-sync replicas have the restored log.
     Done,
-    /// The last attempt failed. The leader will try again.
+    /// The last attempt to restore the partition failed. The leader will try again.
     Failed(Problem),
 }
 
@@ -109,14 +116,16 @@ impl fmt::Display for CatalogQuery {
 }
 
 impl CatalogQuery {
-    /// Parses the name of a hidden broker config.
+    /// Parses a catalog query from the name of the hidden broker config that encodes it. Returns
+    /// `None` for any other name.
     pub fn parse(name: &str) -> Option<Self> {
         serde_json::from_str(name.strip_prefix(PREFIX)?).ok()
     }
 }
 
 impl CatalogResponse {
-    /// The config values that carry the response.
+    /// Encodes the response as JSON, split into strings that each fit in the value of one
+    /// DescribeConfigs entry.
     pub fn lines(&self) -> Vec<String> {
         let json = serde_json::to_string(self).expect("catalog types have string or integer keys");
         let (mut lines, mut rest) = (Vec::new(), json.as_str());
@@ -128,7 +137,8 @@ impl CatalogResponse {
         lines
     }
 
-    /// Parses the config values of a response. Returns `None` if the broker did not know the query.
+    /// Decodes a response from the values of its DescribeConfigs entries. Returns `None` if the
+    /// broker did not know the query.
     pub fn parse(lines: &[String]) -> Option<Self> {
         serde_json::from_str(&lines.concat()).ok()
     }

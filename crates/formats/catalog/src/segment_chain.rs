@@ -1,19 +1,21 @@
-//! Selects, among the segments that the store has for a partition, those of its latest history.
+//! Selects the remote segments that make up a partition's log in its latest leader epoch history.
 //!
-//! The store can also have repeated uploads, segments of replicas that rolled at other offsets, and
-//! segments that an unclean election abandoned.
+//! The object store can also hold repeated uploads, segments of replicas that rolled at other
+//! offsets, and segments that an unclean election abandoned.
 
 use std::cmp::Reverse;
 use std::ops::Range;
 
-/// A segment in the store, with the caller's description of it.
+/// The offsets and leader epochs of a segment in the object store, with data that the caller
+/// attaches to it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredSegment<T> {
-    /// The offsets that count. If an earlier restore ended within the segment, they end there.
+    /// The segment's offsets that may be restored. If an earlier restore ended inside the segment,
+    /// the range ends at that offset.
     pub offsets: Range<i64>,
     /// The segment's leader epochs with their start offsets, ascending.
     pub epochs: Vec<(i32, i64)>,
-    /// The caller's description.
+    /// The caller's own data about the segment, which is passed through unchanged.
     pub item: T,
 }
 
@@ -24,7 +26,8 @@ impl<T> StoredSegment<T> {
     }
 }
 
-/// The segments of the latest history, in offset order. Neighbours can overlap or leave [`gaps`].
+/// Selects, from a partition's stored `segments`, those that make up its log in the latest leader
+/// epoch history. They are returned in offset order. Neighbours can overlap or leave [`gaps`].
 pub fn segment_chain<T>(mut segments: Vec<StoredSegment<T>>) -> Vec<StoredSegment<T>> {
     segments.sort_by_key(|it| it.offsets.end);
     let newest = segments.iter().enumerate();
@@ -49,7 +52,7 @@ pub fn segment_chain<T>(mut segments: Vec<StoredSegment<T>>) -> Vec<StoredSegmen
     chain
 }
 
-/// The offset ranges between the segments of a chain that none of them has.
+/// Returns the missing offset ranges between consecutive segments of `chain`.
 pub fn gaps<T>(chain: &[StoredSegment<T>]) -> impl Iterator<Item = Range<i64>> {
     let between = chain.iter().zip(chain.iter().skip(1));
     between.map(|(one, next)| one.offsets.end..next.offsets.start).filter(|gap| !gap.is_empty())

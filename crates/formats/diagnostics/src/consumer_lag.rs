@@ -1,14 +1,16 @@
 //! The messages with which brokers measure consumer lag and report it.
 //!
-//! A group's coordinator knows its offsets, and sends an [`UnreadQuery`] to each partition's leader
-//! to learn what lies beyond them. Tools get the result as a [`LagReport`].
+//! A group's coordinator knows the group's committed offsets. It sends an [`UnreadQuery`] to each
+//! partition's leader, to learn the end offset and the timestamp of the first unread record. Tools
+//! get the result as a [`LagReport`].
 
 use serde::{Deserialize, Serialize};
 
 /// The maximum size in bytes of an encoded query or response. The protocol's strings hold 32,767.
 const MESSAGE_BYTES_MAX: usize = 30_000;
 
-/// An upper bound for the JSON of one partition without its topic name and offsets, in bytes.
+/// An upper bound on the JSON size of one partition's entry in a consumer lag query or response, in
+/// bytes. It excludes the topic name and the offsets.
 const PARTITION_BYTES_MAX: usize = 64;
 
 /// An upper bound for the JSON of one offset or one [`FirstUnread`], in bytes.
@@ -17,14 +19,16 @@ const OFFSET_BYTES_MAX: usize = 28;
 /// The maximum number of offsets in one [`UnreadQuery`], so that it always fits in a message.
 const OFFSETS_MAX: usize = 500;
 
-/// Asks a partition's leader for its end offset, and for the first record at or after some offsets.
+/// Asks a partition's leader for its high watermark, and for the timestamp of the first record at
+/// or after each of `offsets`. It is used to measure consumer lag.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UnreadQuery {
     /// The topic name.
     pub topic: String,
     /// The partition index.
     pub partition: i32,
-    /// The groups' positions, in ascending order. Empty to ask only for the end offset.
+    /// The consumer groups' committed offsets, in ascending order. Empty to ask only for the high
+    /// watermark.
     pub offsets: Vec<i64>,
 }
 
@@ -33,23 +37,27 @@ pub struct UnreadQuery {
 pub struct UnreadRecords {
     /// The high watermark.
     pub end: i64,
-    /// One entry for each offset of the query.
+    /// The first unread record at or after each offset in the query, in the same order.
     pub first: Vec<FirstUnread>,
 }
 
-/// The first record that a consumer would get from some offset.
+/// The first record that a consumer would read from a given committed offset, which determines its
+/// lag in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FirstUnread {
-    /// The record has this timestamp, in Unix milliseconds.
+    /// The first unread record has this timestamp, in Unix milliseconds.
     At(i64),
-    /// Only transaction markers, aborted records or removed offsets follow.
+    /// There is no unread record: only transaction markers, aborted records or removed offsets
+    /// follow the committed offset.
     Nothing,
-    /// The log could not be read in time, or the record has no timestamp.
+    /// The timestamp of the first unread record is unknown, because reading the log timed out or
+    /// the record has none.
     Unknown,
 }
 
-/// Splits `queries` into lists that each fit in one request, and their results in one response.
+/// Splits consumer lag `queries` into lists, so that each list fits in one request and its results
+/// fit in one response.
 pub fn unread_requests(queries: Vec<UnreadQuery>) -> Vec<Vec<UnreadQuery>> {
     let mut requests: Vec<Vec<UnreadQuery>> = Vec::new();
     let mut bytes = 0;

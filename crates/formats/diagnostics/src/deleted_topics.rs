@@ -6,25 +6,27 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The hidden broker config that lists the deleted topics, without their partitions, settings and
-/// offsets. Followed by `.` and a topic id, it describes that topic in full.
+/// The name of the hidden broker config that lists the deleted topics, without their partitions,
+/// settings and offsets. Appending `.` and a topic ID to the name returns the full description of
+/// that topic.
 pub const DELETED_TOPICS_QUERY: &str = "keld.deleted.topics";
 
 /// A broker's response to [`DELETED_TOPICS_QUERY`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeletedTopics {
-    /// The broker's own state.
+    /// The broker's grace period setting, and its progress in removing the topic's directories.
     pub broker: GraceStatus,
     /// The deleted topics.
     pub topics: Vec<DeletedTopic>,
 }
 
-/// The first line of [`DeletedTopics`].
+/// A broker's state regarding topic deletion, sent as the first line of [`DeletedTopics`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct GraceStatus {
     /// The broker's `keld.topic.delete.grace.ms`.
     pub grace_ms: i64,
-    /// In a query for one topic: the number of its directories that await removal.
+    /// The number of the deleted topic's directories that the broker has yet to remove. It is set
+    /// only in response to a query for one topic.
     pub removing: usize,
 }
 
@@ -33,7 +35,7 @@ pub struct GraceStatus {
 pub struct DeletedTopic {
     /// The topic's identity and grace period.
     pub summary: DeletedTopicSummary,
-    /// The topic's own settings.
+    /// The topic's config overrides.
     pub configs: BTreeMap<String, String>,
     /// All partitions of the topic, in order.
     pub partitions: Vec<DeletedPartition>,
@@ -73,11 +75,12 @@ pub struct DeletedPartition {
     pub replicas: Vec<i32>,
     /// The brokers that had every committed record, the leader first.
     pub complete: Vec<i32>,
-    /// The last leader epoch.
+    /// The partition's leader epoch when the topic was deleted.
     pub leader_epoch: i32,
 }
 
-/// The offsets of a replica that a broker keeps.
+/// The log offsets and size of a deleted topic's replica, which the broker keeps during the grace
+/// period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct KeptReplica {
     /// The log start offset.
@@ -105,7 +108,8 @@ pub struct KeptOffset {
     pub metadata: String,
 }
 
-/// One line. A `Topic` line starts a topic, and the lines after it belong to that topic.
+/// One JSON line in the description of deleted topics. A `Topic` line starts a topic, and the lines
+/// after it belong to that topic.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Line {
@@ -160,7 +164,8 @@ impl DeletedTopics {
         std::iter::once(Line::Broker(self.broker).encode()).chain(topics).collect()
     }
 
-    /// Decodes a response. `None` if the broker does not know the query, as Apache Kafka does not.
+    /// Decodes a broker's response to the query for deleted topics. Returns `None` if the broker,
+    /// such as an Apache Kafka broker, does not know the query.
     pub fn parse(lines: &[String]) -> Option<Self> {
         let Line::Broker(broker) = serde_json::from_str(lines.first()?).ok()? else { return None };
         Some(Self { broker, topics: DeletedTopic::parse_all(lines.iter().map(String::as_str)) })

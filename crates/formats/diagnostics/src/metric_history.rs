@@ -138,7 +138,7 @@ impl MetricHistory {
         series
     }
 
-    /// Adds `amount` to a counter's value for `minute`.
+    /// Adds `amount` to the value of the counter `figure` of the subject `about` for `minute`.
     pub fn add(&mut self, minute: i64, about: &Subject, figure: &'static str, amount: u64) {
         if amount > 0 {
             let series = self.series(minute, about, figure);
@@ -146,7 +146,8 @@ impl MetricHistory {
         }
     }
 
-    /// Sets a gauge's value for `minute`. Zero is recorded only for an existing series.
+    /// Sets the value of the gauge `figure` of the subject `about` for `minute`. A value of zero
+    /// does not create a new series.
     pub fn set(&mut self, minute: i64, about: &Subject, figure: &'static str, value: u64) {
         if value > 0 || self.all.contains_key(&(about.clone(), figure)) {
             self.series(minute, about, figure).now = value;

@@ -32,8 +32,8 @@ pub enum DiagnosticsQuery {
     Tiering,
     /// Asks for the lag of the groups that the node coordinates.
     Lag,
-    /// Asks a partition leader what lies beyond the offsets of groups. Brokers send this to each
-    /// other.
+    /// Asks a partition leader for the first unread record after each group's committed offset, to
+    /// measure consumer lag. Only brokers send this query.
     Unread(Vec<UnreadQuery>),
     /// Asks for the last 24 hours of metric history of the given node, topic, group or client.
     MetricSeries(Subject),

@@ -209,13 +209,13 @@ pub struct QuotaProfile {
     pub percent: f64,
 }
 
-/// The first line of [`DiagnosticsResponse::Sizes`].
+/// The first line of a [`DiagnosticsResponse::Sizes`] response, which holds the number of topics.
 #[derive(Serialize, Deserialize)]
 struct SizesHeader {
     topics: usize,
 }
 
-/// The first line of [`DiagnosticsResponse::Watch`].
+/// The first line of a [`DiagnosticsResponse::Watch`] response, which holds the sampling duration.
 #[derive(Serialize, Deserialize)]
 struct ProfileHeader {
     watched_ms: u64,
@@ -286,7 +286,7 @@ impl SlowRequest {
     }
 
     /// Whether the request is a [long poll](crate::LatencyBreakdown::is_long_poll) that was not
-    /// slow. Earlier versions report those.
+    /// slow. Nodes that run earlier Keld versions report such requests as slow.
     pub fn is_long_poll(&self) -> bool {
         let delay_ms = self.delay_ms();
         self.spent_ms.data > Some(delay_ms) && delay_ms < LONG_POLL_SLOW_MIN.as_secs_f64() * 1e3

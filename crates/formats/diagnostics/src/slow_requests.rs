@@ -10,8 +10,9 @@ const REQUESTS_PER_API: usize = 10;
 /// The minimum latency for a request to count as slow.
 pub const SLOW_MIN: Duration = Duration::from_millis(1);
 
-/// The minimum latency for a request that mostly waited for new records or group members, not
-/// counting that wait. Waking up an idle long poll alone can take a few milliseconds.
+/// The minimum latency for a long poll to count as slow, excluding its wait for new records or
+/// group members. It is higher than for other requests, because just waking up an idle long poll
+/// can take a few milliseconds.
 pub(crate) const LONG_POLL_SLOW_MIN: Duration = Duration::from_millis(100);
 
 /// The maximum number of topic names that the slow request log keeps per request.
@@ -95,13 +96,14 @@ impl LatencyBreakdown {
         [queue, handled, disk, replicas, others, data].into_iter().sum()
     }
 
-    /// Returns the latency that ranks a request as slow. It includes throttling and excludes
-    /// long-poll waits.
+    /// Returns the latency by which the slow request log ranks the request. It includes throttling,
+    /// and excludes long-poll waits and sending the response.
     pub fn own(&self) -> Duration {
         self.made().saturating_sub(self.data) + self.quota
     }
 
-    /// Whether the request took its time only because the client asked to wait.
+    /// Whether the request is a long poll that was not slow: it mostly waited for new records or
+    /// group members, and the rest of its latency is below `LONG_POLL_SLOW_MIN`.
     pub fn is_long_poll(&self) -> bool {
         self.data > self.own() && self.own() < LONG_POLL_SLOW_MIN
     }

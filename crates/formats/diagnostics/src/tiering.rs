@@ -14,9 +14,10 @@ pub struct TieringStatus {
 /// The state of the object store, with counts since the broker started.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoreStatus {
-    /// The bucket and prefix, or the directory.
+    /// The object store's location: its bucket and prefix, or its directory.
     pub location: String,
-    /// The current fault. It lasts until a request of the same kind succeeds.
+    /// The object store's current fault. It is cleared when a request of the kind that failed
+    /// succeeds.
     pub fault: Option<TieringFault>,
     /// Requests to the store.
     pub requests: StoreRequests,
@@ -35,13 +36,13 @@ pub struct StoreStatus {
 /// Counts of object store requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoreRequests {
-    /// Reads.
+    /// The number of read (GET) requests.
     pub get: u64,
     /// Writes, including each step of a multipart upload.
     pub put: u64,
-    /// Listings.
+    /// The number of list requests.
     pub list: u64,
-    /// Deletions.
+    /// The number of delete requests.
     pub delete: u64,
     /// Requests of any kind that failed.
     pub failed: u64,
@@ -56,7 +57,7 @@ pub struct PartitionTiering {
     pub partition: i32,
     /// Whether this replica is the leader, which uploads.
     pub is_leader: bool,
-    /// The first offset in either tier.
+    /// The log start offset: the first offset on local disk or in remote storage.
     pub log_start: i64,
     /// The first offset on the broker's disk.
     pub local_start: i64,
@@ -90,7 +91,7 @@ pub struct TieringFault {
     pub kind: FaultKind,
     /// When the fault began, in Unix milliseconds.
     pub since_ms: i64,
-    /// The object and the cause.
+    /// The error message, which names the affected object and the cause.
     pub message: String,
 }
 
@@ -110,25 +111,26 @@ pub enum FaultKind {
     CredentialsExpired,
     /// The broker's store settings are missing or unusable.
     Misconfigured,
-    /// Another cluster owns the prefix.
+    /// Another cluster owns the object store's key prefix, so this cluster may not write there.
     ForeignPrefix,
     /// A segment's upload failed or ran out of time.
     UploadUnfinished,
-    /// An object, or the metadata of some offsets, is missing.
+    /// A segment's object is missing from the object store, or some offsets have no remote segment
+    /// metadata.
     ObjectMissing,
-    /// An object fails validation.
+    /// An object in the object store is corrupt.
     ObjectDamaged,
-    /// Aiven's plugin encrypted a segment.
+    /// Aiven's tiered storage plugin encrypted a segment, so Keld cannot read it.
     ObjectEncrypted,
     /// `__remote_log_metadata` cannot be read or written.
     MetadataUnavailable,
-    /// A kind that a newer broker reports.
+    /// A kind of fault that a newer broker reports and this release does not know.
     #[serde(other)]
     Unknown,
 }
 
 impl FaultKind {
-    /// The name in JSON and in metric labels.
+    /// Returns the fault kind's name in JSON and in metric labels.
     pub fn name(self) -> &'static str {
         match self {
             Self::Unreachable => "unreachable",
@@ -147,7 +149,7 @@ impl FaultKind {
         }
     }
 
-    /// The operator's next step.
+    /// Returns advice on how the operator can fix this kind of fault.
     pub fn advice(self) -> &'static str {
         match self {
             Self::Unreachable => {

@@ -50,8 +50,8 @@ impl BatchFilter {
         Some(Self { search, partition, offsets, scratch: Vec::new() })
     }
 
-    /// Whether a record batch starts after the offset range that the client asked the broker to
-    /// filter.
+    /// Whether the record batch starts at or after the end of the offset range that the client
+    /// asked the broker to filter.
     pub fn is_behind(&self, header: &BatchHeader) -> bool {
         header.base_offset >= self.offsets.end
     }

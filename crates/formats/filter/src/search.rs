@@ -31,7 +31,7 @@ pub struct Search {
 pub struct BatchScan {
     /// The number of bytes scanned.
     pub bytes: usize,
-    /// Whether the batch may contain a matching record.
+    /// Whether the batch may contain a record that matches the search.
     pub may_have: bool,
 }
 

@@ -1,7 +1,8 @@
-//! The decisions of a cluster link: which topics to mirror, how far each mirror lags, when it may be
-//! promoted, and whether two logs are equal (`docs/design/links.md`).
+//! The decisions of a cluster link: which topics to mirror, how far each mirror lags, when it may
+//! be promoted, and whether two logs are equal (`docs/design/links.md`).
 //!
-//! Sans-IO. The broker does the I/O (`crates/node/broker/src/links`); the CLI reads its reports.
+//! The crate is sans-IO. The broker does the I/O (`crates/node/broker/src/links`), and the CLI
+//! reads the broker's reports.
 
 mod broker_report;
 mod epochs;

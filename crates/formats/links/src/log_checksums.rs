@@ -49,7 +49,8 @@ pub struct RangeChecksum {
     pub sum: u64,
 }
 
-/// The properties of a batch that a [`Digest`] covers.
+/// The offsets, record count and CRCs of a record batch, from which a log checksum ([`Digest`]) is
+/// computed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DigestedBatch {
     /// The offset of the batch's first record.

@@ -47,8 +47,9 @@ pub struct Progress {
     /// The confirmed source end offsets that the mirror's high watermark has not reached yet,
     /// oldest first.
     pending: VecDeque<Confirmation>,
-    /// A time up to which the mirror is known to be complete: when the source cluster confirmed the
-    /// newest end offset that the mirror's high watermark has since reached.
+    /// A time such that the mirror has every record that the source acknowledged before it. It is
+    /// the confirmation time of the newest source end offset that the mirror's high watermark has
+    /// reached.
     complete: Option<Duration>,
 }
 

@@ -52,8 +52,9 @@ fn mark<'a>(options: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str
     options.get(name).map(|value| value.trim()).filter(|value| sets_mark(name, value))
 }
 
-/// Whether `option` is `keld.remote.origin` or one of the `keld.mirror.*` topic options, and `value`
-/// is not its default.
+/// Whether setting `option` to `value` marks a topic as a mirror or as restored. That is so if
+/// `option` is `keld.remote.origin` or a `keld.mirror.*` topic option, and `value` is not its
+/// default.
 pub fn sets_mark(option: &str, value: &str) -> bool {
     let value = value.trim();
     let is_default = value.is_empty() || (option == MIRROR_EPOCH && value == "0");

@@ -19,7 +19,7 @@ impl NameFilter {
         any(&self.include) && !any(&self.exclude)
     }
 
-    /// The include patterns that match none of `names`, and so may be misspelt.
+    /// Returns the filter's include patterns that match none of `names`, and so may be misspelt.
     pub fn idle<'a>(&'a self, names: &[&str]) -> Vec<&'a str> {
         let is_idle = |pattern: &&String| !names.iter().any(|name| fits(pattern, name));
         self.include.iter().filter(is_idle).map(String::as_str).collect()

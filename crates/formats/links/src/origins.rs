@@ -13,24 +13,29 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-/// The topic option that lists a topic's [`Origins`].
+/// The topic option that lists the earlier topics whose remote segments a restored or undeleted
+/// topic has taken over ([`Origins`]).
 pub const REMOTE_ORIGIN: &str = "keld.remote.origin";
-/// The value of `keld.mirror.link` while a topic is being restored. No link can have this name.
+/// The value of the topic option `keld.mirror.link` while a topic is being restored. No cluster
+/// link can have this name.
 pub const RESTORE_LINK: &str = "keld.restore";
 
-/// An earlier topic whose remote segments a topic adopted.
+/// An earlier topic whose remote segments a restored or undeleted topic has taken over without
+/// copying them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Origin {
-    /// The earlier topic's name.
+    /// The name of the earlier topic whose remote segments were taken over.
     pub topic: TopicName,
-    /// The earlier topic's id.
+    /// The ID of the earlier topic whose remote segments were taken over.
     pub id: TopicId,
-    /// The restored offsets, by partition index. `None` after an undelete, which adopts everything.
+    /// The offset ranges that a restore took over from the earlier topic, by partition index.
+    /// `None` after an undelete, which takes over all offsets.
     pub ranges: Option<Vec<Range<Offset>>>,
 }
 
 impl Origin {
-    /// The offsets adopted from `partition`, or `None` if the partition was added later.
+    /// Returns the offsets of `partition` that were taken over from the earlier topic, or `None` if
+    /// the partition was added after the restore.
     pub fn range(&self, partition: PartitionIndex) -> Option<Range<Offset>> {
         match &self.ranges {
             None => Some(Offset::ZERO..Offset::new(i64::MAX)),
@@ -55,12 +60,13 @@ impl Origin {
     }
 }
 
-/// The parsed value of `keld.remote.origin`, oldest first. Its `Display` form is the option's value.
+/// The earlier topics whose remote segments a restored or undeleted topic has taken over, oldest
+/// first. Its `Display` form is the value of the topic option `keld.remote.origin`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origins(pub Vec<Origin>);
 
 impl Origins {
-    /// Parses the option's value. Returns `None` if it is malformed.
+    /// Parses a value of the topic option `keld.remote.origin`. Returns `None` if it is malformed.
     pub fn parse(text: &str) -> Option<Self> {
         match text.trim() {
             "" => Some(Self::default()),
@@ -68,13 +74,15 @@ impl Origins {
         }
     }
 
-    /// The origins in a topic's config overrides. A malformed value counts as unset.
+    /// Parses `keld.remote.origin` from a topic's config overrides. A malformed value counts as
+    /// unset.
     pub fn of(options: Option<&BTreeMap<String, String>>) -> Self {
         let value = options.and_then(|options| options.get(REMOTE_ORIGIN));
         value.and_then(|value| Self::parse(value)).unwrap_or_default()
     }
 
-    /// The origins of the topic that undeletes the topic `id`, which had these origins.
+    /// Returns the origins to give the new topic that an undelete creates. They are the deleted
+    /// topic's own origins (`self`), followed by the deleted topic itself (`topic` and `id`).
     #[must_use]
     pub fn after_undelete(mut self, topic: TopicName, id: TopicId) -> Self {
         self.0.push(Origin { topic, id, ranges: None });

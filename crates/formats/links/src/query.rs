@@ -39,7 +39,7 @@ pub enum LinkResponse {
     Status(Vec<Report>),
     /// The result of comparing each local partition with its source partition, by partition index.
     History(BTreeMap<i32, History>),
-    /// The checksums from the query's first offset up to [`Digest::next`].
+    /// The log checksums from the query's first offset up to [`Digest::next`].
     Digest(Digest),
 }
 

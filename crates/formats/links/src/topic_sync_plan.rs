@@ -89,7 +89,7 @@ pub enum SkipReason {
     Gone,
     /// The local topic has more partitions than the source topic.
     Larger,
-    /// The name with the link's prefix is not a valid topic name.
+    /// The source topic's name, with the cluster link's prefix added, is not a valid topic name.
     InvalidName,
 }
 

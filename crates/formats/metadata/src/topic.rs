@@ -52,15 +52,16 @@ pub struct PartitionRegistration {
     pub adding_replicas: Vec<BrokerId>,
     /// Eligible leader replicas: outside the ISR, but with all committed records.
     pub elr: Vec<BrokerId>,
-    /// The last known leader, while the partition has no leader.
+    /// The last known eligible leader replicas. While the partition has no leader, this holds its
+    /// last leader.
     pub last_known_elr: Vec<BrokerId>,
     /// The leader, or [`BrokerId::NONE`].
     pub leader: BrokerId,
     /// Whether the leader is recovering from an unclean election.
     pub leader_recovery_state: LeaderRecoveryState,
-    /// Incremented by every change that sets the leader.
+    /// The leader epoch, which is incremented by every change that sets the partition's leader.
     pub leader_epoch: LeaderEpoch,
-    /// Incremented by every change of the partition.
+    /// The partition epoch, which is incremented by every change of the partition.
     pub partition_epoch: PartitionEpoch,
 }
 

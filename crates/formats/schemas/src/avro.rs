@@ -132,9 +132,9 @@ pub enum Order {
     /// Avro records sort by this field in ascending order. This is the default, and is omitted from
     /// the schema text.
     Ascending,
-    /// Records sort by this field in descending order.
+    /// Avro records sort by this field in descending order.
     Descending,
-    /// The field is ignored when sorting.
+    /// The field is ignored when Avro records are sorted.
     Ignore,
 }
 
@@ -168,7 +168,7 @@ impl AvroSchema {
         print_schema::canonical(&Self { referenced: BTreeSet::new(), ..self.clone() })
     }
 
-    /// Returns the canonical text with properties and aliases sorted.
+    /// Returns the Avro schema's canonical text with custom attributes and aliases sorted.
     pub fn normalized(&self) -> String {
         print_schema::canonical(&normalize::sorted(self))
     }

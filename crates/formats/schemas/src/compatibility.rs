@@ -121,17 +121,17 @@ pub enum Rule {
     /// JSON Schema: a property was removed from an object that forbids undeclared properties (a
     /// closed content model).
     PropertyRemoved,
-    /// JSON: the schema for additional properties became stricter.
+    /// JSON Schema: the schema for additional properties became stricter.
     OtherPropertiesNarrowed,
-    /// JSON: a property became required.
+    /// JSON Schema: a property became required.
     RequiredAdded,
-    /// JSON: `anyOf` or `oneOf` no longer covers all previously valid values.
+    /// JSON Schema: `anyOf` or `oneOf` no longer covers all previously valid values.
     AlternativesNarrowed,
-    /// JSON: `not` excludes more values.
+    /// JSON Schema: `not` excludes more values.
     NotExtended,
-    /// JSON: an `if`, `then` or `else` was added or changed.
+    /// JSON Schema: an `if`, `then` or `else` was added or changed.
     ConditionChanged,
-    /// JSON: a schema that accepted values became `false`.
+    /// JSON Schema: a schema that accepted values became `false`, which accepts none.
     Forbidden,
 
     /// Protobuf: a message was removed.
@@ -151,7 +151,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// Returns the rule's name in API responses.
+    /// Returns the compatibility rule's name in Schema Registry API responses.
     pub fn name(self) -> &'static str {
         self.about().0
     }

@@ -179,7 +179,8 @@ impl Schema {
         }
     }
 
-    /// Returns a normalized text, which is also independent of insignificant ordering.
+    /// Returns the schema's normalized text. Like the canonical text it is independent of
+    /// whitespace, and it also sorts elements whose order has no meaning.
     pub fn normalized(&self) -> String {
         match self {
             Self::Avro(schema) => schema.normalized(),

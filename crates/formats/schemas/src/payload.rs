@@ -35,7 +35,7 @@ impl Schema {
         }
     }
 
-    /// Decodes a payload to JSON.
+    /// Decodes `data`, the bytes that follow the schema ID in the Confluent wire format, to JSON.
     pub fn read_data(&self, data: &[u8]) -> Result<Json, SchemaError> {
         match self {
             Self::Avro(schema) => schema.read(data),
@@ -52,7 +52,8 @@ impl Schema {
         }
     }
 
-    /// Encodes a JSON value as a payload. Protobuf uses the file's first message.
+    /// Encodes a JSON value as the bytes that follow the schema ID in the Confluent wire format.
+    /// Protobuf uses the first message type in the `.proto` file.
     pub fn write_data(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         match self {
             Self::Avro(schema) => schema.write(value),

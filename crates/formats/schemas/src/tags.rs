@@ -30,7 +30,7 @@ const ATTRIBUTE: &str = "confluent:tags";
 pub struct Tagged {
     /// The path that identifies the record type or field within its schema.
     pub path: String,
-    /// Whether the path names a field rather than a record.
+    /// Whether the path names a field of the schema rather than a record type.
     pub is_field: bool,
     /// The Confluent tags of the record type or field, in order.
     pub tags: Vec<String>,
@@ -41,7 +41,7 @@ pub struct Tagged {
 pub struct TagChange {
     /// `true` to add the tags, `false` to remove them.
     pub is_added: bool,
-    /// The record or field, and the tags to add or remove.
+    /// The schema's record type or field to change, and the Confluent tags to add or remove.
     pub of: Tagged,
 }
 

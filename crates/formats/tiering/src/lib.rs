@@ -3,26 +3,26 @@
 //!
 //! The crate is sans-IO. `docs/design/tiered-storage.md` states the invariants T1 to T8.
 
+mod cluster_marker;
 mod codec;
 mod error;
-mod index;
 mod manifest;
-mod marker;
 mod planner;
 mod record;
 mod segment;
+mod segment_index;
 mod state;
 
+pub use cluster_marker::{ClusterMarker, MARKER_KEY};
 pub use error::FormatError;
-pub use index::{Lineage, SegmentIndex, SegmentSpan};
 pub use manifest::{Chunk, IndexKind, Manifest, SegmentIndexes};
-pub use marker::{ClusterMarker, MARKER_KEY};
 pub use planner::{LocalSegment, Planner, Policy, Replica, Usage};
 pub use record::{
     METADATA_TOPIC, MetadataRecord, PartitionDeleteState, SegmentUpdate, adoption_records,
     metadata_partition,
 };
 pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, parse_directory};
+pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};
 pub use state::{MetadataState, PartitionEntry};
 
 #[cfg(test)]

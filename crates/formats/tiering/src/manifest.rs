@@ -1,6 +1,7 @@
-//! A segment's `.rsm-manifest` and `.indexes` objects, in the format of Aiven's plugin.
+//! A remote segment's `.rsm-manifest` and `.indexes` objects, in the format of Aiven's tiered
+//! storage plugin.
 //!
-//! Keld writes plain segments, and also reads those whose chunks the plugin compressed.
+//! Keld writes uncompressed segments, and also reads those whose chunks the plugin compressed.
 
 mod json;
 
@@ -21,7 +22,8 @@ use crate::error::{FormatError, malformed};
 use crate::record::checked;
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 
-/// The plugin's limit on the decompressed list of chunk sizes.
+/// The maximum decompressed size of a manifest's list of chunk sizes, as in Aiven's tiered storage
+/// plugin.
 const CHUNK_LIST_BYTES_MAX: u64 = 10 << 20;
 
 /// One of the files in a segment's `.indexes` object.
@@ -57,9 +59,9 @@ pub struct SegmentIndexes {
 /// A part of a segment that is stored, and possibly compressed, as a unit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Chunk {
-    /// The byte range in the segment.
+    /// The chunk's byte range in the uncompressed segment.
     pub original: Range<u64>,
-    /// The byte range in the `.log` object.
+    /// The chunk's byte range in the stored `.log` object, which may be compressed.
     pub stored: Range<u64>,
 }
 
@@ -72,8 +74,8 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest and the `.indexes` object of an uncompressed segment. The plugin downloads it
-    /// in chunks of `chunk_bytes`.
+    /// Builds the manifest and the `.indexes` object for an uncompressed segment. `chunk_bytes` is
+    /// the size of the chunks in which Aiven's tiered storage plugin will download the segment.
     pub fn build(
         partition: &RemotePartition,
         segment: &RemoteSegment,
@@ -154,8 +156,8 @@ impl Manifest {
         Ok(Self { json, stored_ends })
     }
 
-    /// The segment that the manifest describes, as finished. `None` if that part is missing or
-    /// invalid.
+    /// Returns the partition and segment metadata that the manifest holds, with the state
+    /// `CopyFinished`. Returns `None` if that metadata is missing or invalid.
     pub fn segment(&self) -> Option<(RemotePartition, RemoteSegment)> {
         let json = self.json.remote_log_segment_metadata.as_ref()?;
         let SegmentIdJson { topic_id_partition: owner, id } = &json.remote_log_segment_id;
@@ -190,7 +192,8 @@ impl Manifest {
         self.json.chunk_index.original_file_size.into()
     }
 
-    /// Whether the chunks are compressed. If not, the `.log` object is the segment.
+    /// Whether the segment's chunks are compressed. If not, the `.log` object is byte for byte the
+    /// segment file.
     pub fn is_compressed(&self) -> bool {
         self.json.compression
     }
@@ -210,7 +213,8 @@ impl Manifest {
         Some(Chunk { original, stored: before.last().copied().unwrap_or(0)..*end })
     }
 
-    /// Turns a chunk's bytes from the `.log` object into the segment's bytes.
+    /// Converts a chunk's `stored` bytes from the `.log` object to the original segment bytes,
+    /// decompressing them if needed.
     pub fn decode_chunk(&self, chunk: &Chunk, stored: Bytes) -> Result<Bytes, FormatError> {
         let expected = chunk.original.end - chunk.original.start;
         let bytes = match self.is_compressed() {

@@ -1,12 +1,13 @@
-//! Decides what a replica of a tiered partition rolls, uploads, trims and deletes.
+//! Decides when a replica of a tiered partition rolls its active segment, uploads segments, and
+//! deletes local and remote ones.
 //!
 //! Every decision is a function of the replica's log, the remote segments and the time, so a new
 //! leader needs no state from the old one.
 
 use keld_types::{InjectedBug, LeaderEpoch, Offset};
 
-use crate::index::{Lineage, SegmentIndex};
 use crate::segment::{RemoteSegment, SegmentState};
+use crate::segment_index::{Lineage, SegmentIndex};
 
 /// A segment on the replica's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,7 +25,7 @@ pub struct LocalSegment {
 /// A replica's local log.
 #[derive(Clone, Copy, Debug)]
 pub struct Replica<'a> {
-    /// The first offset in either tier.
+    /// The log start offset: the first offset on local disk or in remote storage.
     pub log_start: Offset,
     /// The first local offset.
     pub local_start: Offset,
@@ -36,52 +37,57 @@ pub struct Replica<'a> {
     pub segments: &'a [LocalSegment],
 }
 
-/// A topic's limits. `None` is unlimited.
+/// A tiered topic's retention and upload settings. A retention of `None` is unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Policy {
-    /// `retention.ms`, over both tiers.
+    /// The topic's `retention.ms`, which covers local and remote segments together.
     pub retention_ms: Option<u64>,
-    /// `retention.bytes`, over both tiers.
+    /// The topic's `retention.bytes`, which covers local and remote segments together.
     pub retention_bytes: Option<u64>,
     /// `local.retention.ms`.
     pub local_retention_ms: Option<u64>,
     /// `local.retention.bytes`.
     pub local_retention_bytes: Option<u64>,
-    /// `remote.copy.lag.ms`.
+    /// The topic's `remote.copy.lag.ms`: the age at which a sealed segment is uploaded.
     pub copy_lag_ms: Option<u64>,
-    /// `remote.copy.lag.bytes`.
+    /// The topic's `remote.copy.lag.bytes`: a sealed segment is uploaded once this many newer bytes
+    /// follow it.
     pub copy_lag_bytes: Option<u64>,
-    /// `remote.log.copy.disable`.
+    /// The topic's `remote.log.copy.disable`: whether uploads are turned off.
     pub copy_disabled: bool,
-    /// `keld.remote.roll.ms`.
+    /// `keld.remote.roll.ms`: the longest time that a record stays in the active segment, which is
+    /// never uploaded.
     pub roll_ms: Option<u64>,
 }
 
 /// A partition's remote size and upload lag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Usage {
-    /// The size of the remote segments that the replica reads.
+    /// The total size in bytes of the remote segments that match the replica's leader epoch
+    /// history.
     pub remote_bytes: u64,
-    /// Their number.
+    /// The number of remote segments that match the replica's leader epoch history.
     pub remote_segments: u64,
     /// The first local offset that is not uploaded.
     pub uploaded_end: Offset,
     /// The size of the sealed segments that are not uploaded.
     pub lag_bytes: u64,
-    /// Their number.
+    /// The number of sealed segments that are not uploaded.
     pub lag_segments: u64,
-    /// The first offset from the log start on that is in neither tier.
+    /// The first offset at or after the log start offset that is neither on local disk nor in
+    /// remote storage. `None` if there is no such gap.
     pub first_missing: Option<Offset>,
 }
 
-/// The inputs of all decisions about one replica.
+/// Decides which segments one replica of a tiered partition rolls, uploads and deletes. Its fields
+/// are all the inputs of those decisions.
 #[derive(Clone, Copy, Debug)]
 pub struct Planner<'a> {
     /// The replica's local log.
     pub replica: Replica<'a>,
     /// The partition's remote segments.
     pub remote: &'a SegmentIndex,
-    /// The topic's limits.
+    /// The topic's retention and upload settings.
     pub policy: Policy,
     /// The wall-clock time.
     pub now_ms: i64,
@@ -107,7 +113,9 @@ impl<'a> Planner<'a> {
             || policy.local_retention_bytes == Some(0)
     }
 
-    /// The base offset of the segment that the leader uploads next (T2, T4).
+    /// Returns the base offset of the segment that the leader should upload next, if one is due. It
+    /// is the first sealed segment that is not fully uploaded, and it must lie below the last
+    /// stable offset (tiered storage invariants T2 and T4).
     pub fn next_upload(&self) -> Option<Offset> {
         let policy = &self.policy;
         let next = self.pending().next().filter(|_| !policy.copy_disabled)?;
@@ -120,8 +128,9 @@ impl<'a> Planner<'a> {
         (is_due && next.end_offset <= self.replica.last_stable).then_some(next.base_offset)
     }
 
-    /// The offset below which this replica removes local segments. They are past the local
-    /// retention, and finished segments of its lineage cover them (T3).
+    /// Returns the offset below which this replica may delete its local segments. Those segments
+    /// are past the local retention. They are also covered by fully uploaded segments that match
+    /// the replica's leader epochs (tiered storage invariant T3).
     pub fn trim_below(&self) -> Option<Offset> {
         let uploaded_end = self.uploaded_end();
         let total = self.replica.segments.iter().map(|segment| segment.size_bytes).sum();
@@ -131,8 +140,9 @@ impl<'a> Planner<'a> {
         self.expire(extents, total, policy.local_retention_ms, policy.local_retention_bytes)
     }
 
-    /// The offset to which the leader raises the log start (T5). Retention never passes a record
-    /// that awaits its upload.
+    /// Returns the new log start offset that retention calls for, or `None` if it stays. The leader
+    /// moves the log start before it deletes remote segments (tiered storage invariant T5). The
+    /// offset never passes a record that awaits its upload.
     pub fn next_log_start(&self) -> Option<Offset> {
         let Replica { log_start, lineage, last_stable, .. } = self.replica;
         let (policy, uploaded_end) = (&self.policy, self.uploaded_end());
@@ -157,11 +167,12 @@ impl<'a> Planner<'a> {
         expired.max(self.deleted_start()).filter(|start| *start > log_start)
     }
 
-    /// The segments that the leader in `leader_epoch` deletes: those below the log start (T5), and
-    /// unfinished uploads that nothing can come to depend on (T8).
+    /// Returns the remote segments that the leader in `leader_epoch` should delete. These are
+    /// segments below the log start offset, and unfinished uploads whose offsets other segments
+    /// cover (tiered storage invariants T5 and T8).
     ///
-    /// A former leader can still finish its upload, after which replicas trim. Its attempt is
-    /// therefore deleted only once other segments cover its offsets.
+    /// An unfinished upload is kept until then because a former leader can still finish it, after
+    /// which replicas delete their local copies of its records.
     pub fn obsolete_segments(
         &self,
         leader_epoch: LeaderEpoch,
@@ -220,8 +231,9 @@ impl<'a> Planner<'a> {
         self.sealed().filter(move |one| one.end_offset > uploaded_end)
     }
 
-    /// The log start that an earlier leader had reached, if this replica missed it and the
-    /// segments are gone. A gap without a recorded deletion is a fault, and is never skipped (T7).
+    /// Returns the higher log start offset that an earlier leader had set, if this replica missed
+    /// the change and the segments below it are gone. A gap without a recorded deletion is a fault,
+    /// and is never skipped (tiered storage invariant T7).
     fn deleted_start(&self) -> Option<Offset> {
         let Replica { log_start, local_start, lineage, .. } = self.replica;
         let first_remote = self.remote.spans_with_starts(log_start, lineage).next();
@@ -231,8 +243,9 @@ impl<'a> Planner<'a> {
         Some(first.min(reached?)).filter(|start| *start > log_start)
     }
 
-    /// The end of the leading extents that are too old, or without which `total_bytes` still
-    /// reaches the size limit.
+    /// Applies retention to the offset ranges `extents`, oldest first, and returns the end offset
+    /// of the last expired one. A range expires if it is older than `retention_ms`, or if at least
+    /// `retention_bytes` of `total_bytes` remain without it.
     fn expire(
         &self,
         extents: impl Iterator<Item = Extent>,
@@ -259,15 +272,17 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// The part of `segment` from `from` on.
+/// Returns the end offset, estimated size and timestamp of the part of `segment` that starts at
+/// offset `from`.
 fn local_extent(segment: &LocalSegment, from: Offset) -> Extent {
     let LocalSegment { base_offset, end_offset: end, size_bytes, max_timestamp_ms } = *segment;
     let bytes = share(size_bytes, (base_offset, end), (from.max(base_offset), end));
     Extent { end, bytes, max_timestamp_ms }
 }
 
-/// Estimates the bytes of the offsets `part` in a segment that has the offsets `whole`. Replicas
-/// roll at different offsets, so segments overlap, and the overlap must count once.
+/// Estimates the size of the offset range `part` in a segment of `bytes` bytes that spans the
+/// offset range `whole`. Replicas roll at different offsets, so segments overlap, and the overlap
+/// must count once.
 fn share(bytes: u64, whole: (Offset, Offset), part: (Offset, Offset)) -> u64 {
     let length = |(start, end): (Offset, Offset)| u128::try_from(end - start).unwrap_or(0);
     let share = (u128::from(bytes) * length(part)).checked_div(length(whole));

@@ -33,7 +33,7 @@ pub enum MetadataRecord {
     Update {
         /// The segment's partition.
         partition: RemotePartition,
-        /// The change.
+        /// The segment's ID and new state.
         update: SegmentUpdate,
     },
     /// `RemotePartitionDeleteMetadataRecord`: the partition's topic was deleted.
@@ -44,7 +44,7 @@ pub enum MetadataRecord {
         broker: BrokerId,
         /// The time of the record.
         event_timestamp_ms: i64,
-        /// How far the deletion has come.
+        /// The progress of deleting the partition's remote segments.
         state: PartitionDeleteState,
     },
 }
@@ -67,7 +67,8 @@ pub struct SegmentUpdate {
 /// Kafka's `RemotePartitionDeleteState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PartitionDeleteState {
-    /// The deletion is known. The grace period starts.
+    /// The partition is marked for deletion, and the grace period before its segments are deleted
+    /// starts.
     Marked = 0,
     /// The partition's segments are being deleted.
     Started = 1,
@@ -76,7 +77,7 @@ pub enum PartitionDeleteState {
 }
 
 impl MetadataRecord {
-    /// The record that moves `segment` to `state`.
+    /// Builds the `__remote_log_metadata` record that changes the state of `segment` to `state`.
     pub fn update(
         partition: &RemotePartition,
         segment: &RemoteSegment,
@@ -99,7 +100,7 @@ impl MetadataRecord {
         }
     }
 
-    /// The record's value.
+    /// Encodes this record as the value of a record in `__remote_log_metadata`.
     pub fn encode(&self) -> Vec<u8> {
         let record_type = match self {
             Self::Segment { .. } => SEGMENT_TYPE,
@@ -128,7 +129,7 @@ impl MetadataRecord {
         out
     }
 
-    /// Decodes a record's value.
+    /// Decodes the value of a record in `__remote_log_metadata`.
     pub fn decode(value: &[u8]) -> Result<Self, FormatError> {
         let reader = &mut Reader(value);
         let header = (reader.u8()?, reader.u8()?, reader.u8()?);
@@ -168,8 +169,8 @@ impl MetadataRecord {
     }
 }
 
-/// The records that add a segment to `target` without an upload. `adopted` comes from
-/// [`RemoteSegment::adopted_from`].
+/// Builds the two `__remote_log_metadata` records that add an existing remote segment to the
+/// partition `target` without an upload. `adopted` comes from [`RemoteSegment::adopted_from`].
 pub fn adoption_records(
     target: &RemotePartition,
     adopted: &RemoteSegment,
@@ -223,7 +224,8 @@ pub(crate) fn read_partition(reader: &mut Reader<'_>) -> Result<RemotePartition,
     Ok(RemotePartition { topic, id: TopicIdPartition { topic_id, partition } })
 }
 
-/// Writes the rest of `RemoteLogSegmentIdEntry`, which begins with the partition.
+/// Writes the segment's UUID and the tagged fields, which end Kafka's `RemoteLogSegmentIdEntry`.
+/// The caller has already written the partition, with which that struct begins.
 fn put_segment_id(out: &mut Vec<u8>, id: Uuid) {
     out.put_slice(id.as_bytes());
     put_tagged_field(out, None);
@@ -290,7 +292,8 @@ pub(crate) fn read_segment(reader: &mut Reader<'_>) -> Result<RemoteSegment, For
     })
 }
 
-/// Rejects a decoded segment whose offsets or epochs look-ups cannot rely on.
+/// Validates a decoded segment's offsets and leader epochs, because the segment index relies on
+/// them.
 pub(crate) fn checked(segment: RemoteSegment) -> Result<RemoteSegment, FormatError> {
     let (start, end) = (segment.start_offset.get(), segment.end_offset.get());
     if start < 0 || end < start || end == i64::MAX {

@@ -7,13 +7,15 @@ use crate::codec::{Reader, put_nullable_bytes, put_tagged_field, put_varint};
 /// The tag of `object_key` in the custom metadata of Aiven's plugin.
 const OBJECT_KEY_TAG: usize = 2;
 
-/// The tag of Keld's empty field that marks a borrowed segment.
+/// The tag of an empty field that Keld adds to a segment's custom metadata. It marks a segment that
+/// a restore borrowed from a lost cluster, whose objects outlive the restored topic.
 const BORROWED_TAG: usize = 100;
 
 /// The length of a UUID in base64.
 const UUID_CHARS: usize = 22;
 
-/// A partition, as metadata records and object keys name it.
+/// A partition with both its topic's name and ID, as `__remote_log_metadata` records and object
+/// keys identify it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RemotePartition {
     /// The topic's name.
@@ -38,31 +40,32 @@ pub fn parse_directory(name: &str) -> Option<(TopicName, TopicId)> {
 /// The state of a remote segment. States only advance, and a failed copy skips `CopyFinished`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SegmentState {
-    /// An upload has begun. Any of the objects may exist.
+    /// The segment's upload has begun. Each of its objects may or may not exist yet.
     CopyStarted = 0,
-    /// The store has confirmed all objects. Only these segments are read.
+    /// The object store has confirmed all of the segment's objects. Only segments in this state are
+    /// read.
     CopyFinished = 1,
-    /// The objects are being deleted.
+    /// The segment's objects are being deleted from the object store.
     DeleteStarted = 2,
-    /// The objects are gone.
+    /// The segment's objects have been deleted from the object store.
     DeleteFinished = 3,
 }
 
-/// One of the three objects of a segment.
+/// One of the three objects that the object store holds for each remote segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ObjectKind {
     /// The record batches.
     Log,
-    /// The concatenated indexes.
+    /// The `.indexes` object: the segment's index files, concatenated.
     Indexes,
-    /// The manifest.
+    /// The `.rsm-manifest` object, which describes the segment's chunks and indexes.
     Manifest,
 }
 
 /// Kafka's `RemoteLogSegmentMetadata`, without the partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteSegment {
-    /// The ID of this upload attempt.
+    /// The remote segment's ID. Every upload attempt gets a new one.
     pub id: Uuid,
     /// The segment's base offset.
     pub start_offset: Offset,
@@ -74,20 +77,23 @@ pub struct RemoteSegment {
     pub event_timestamp_ms: i64,
     /// The broker that made the last state change.
     pub broker: BrokerId,
-    /// The size of the segment's batches, before any compression by the plugin.
+    /// The size of the segment's batches in bytes, before any compression by Aiven's tiered storage
+    /// plugin.
     pub size_bytes: u32,
     /// The segment's leader epochs with their first offsets, in ascending order.
     pub epochs: Box<[(LeaderEpoch, Offset)]>,
-    /// Data of the storage plugin. It can name the segment's objects.
+    /// Custom metadata in the format of Aiven's tiered storage plugin. It can hold the key of the
+    /// segment's objects, which then overrides the default key.
     pub custom_metadata: Option<Box<[u8]>>,
-    /// How far the upload or deletion has come.
+    /// The state of the segment's upload or deletion.
     pub state: SegmentState,
     /// Whether the segment is known to have no aborted transaction.
     pub txn_index_empty: bool,
 }
 
 impl RemoteSegment {
-    /// The key of one of the objects of this segment of `partition`.
+    /// Returns the object store key of this segment's log, indexes or manifest. `partition` is the
+    /// partition that the segment belongs to.
     pub fn key(&self, partition: &RemotePartition, kind: ObjectKind) -> String {
         let suffix = match kind {
             ObjectKind::Log => "log",
@@ -97,7 +103,9 @@ impl RemoteSegment {
         format!("{}.{suffix}", self.key_stem(partition))
     }
 
-    /// A copy of this segment of `owner` that names the same objects from any other partition.
+    /// Returns segment metadata with which another partition can use this segment's objects without
+    /// copying them. The result records the objects' key in the directory of `owner`, the segment's
+    /// current partition.
     pub fn adopted_from(&self, owner: &RemotePartition) -> Self {
         let (mut key, mut custom) = (Vec::new(), Vec::new());
         put_nullable_bytes(&mut key, Some(self.key_stem(owner).as_bytes()));
@@ -105,8 +113,9 @@ impl RemoteSegment {
         Self { custom_metadata: Some(custom.into()), ..self.clone() }
     }
 
-    /// Like [`Self::adopted_from`], for a segment that a lost cluster uploaded. Its objects outlive
-    /// the adopting topic, so that the restore can be repeated.
+    /// Like [`Self::adopted_from`], but for a restore of a segment that a lost cluster uploaded.
+    /// The result is marked as borrowed: its objects outlive the restored topic, so that the
+    /// restore can be repeated.
     pub fn borrowed_from(&self, owner: &RemotePartition) -> Self {
         let (mut key, mut custom) = (Vec::new(), Vec::new());
         put_nullable_bytes(&mut key, Some(self.key_stem(owner).as_bytes()));
@@ -120,13 +129,15 @@ impl RemoteSegment {
         Self { custom_metadata: Some(custom.into()), ..self.clone() }
     }
 
-    /// Whether the segment comes from [`Self::borrowed_from`].
+    /// Whether a restore borrowed the segment from a lost cluster ([`Self::borrowed_from`]), so
+    /// that its objects outlive this topic.
     pub fn is_borrowed(&self) -> bool {
         let custom = self.custom_metadata.as_deref();
         custom.is_some_and(|it| matches!(Reader(it).tagged_field(BORROWED_TAG), Ok(Some(_))))
     }
 
-    /// Whether the objects are in the directory of another partition than `partition`.
+    /// Whether the segment was taken over from another partition, that is, whether its objects lie
+    /// outside the directory of `partition`.
     pub fn is_adopted(&self, partition: &RemotePartition) -> bool {
         self.named_directory().is_some_and(|directory| directory != partition.directory())
     }
@@ -145,8 +156,9 @@ impl RemoteSegment {
         format!("{directory}/{}", self.file_stem())
     }
 
-    /// The directory in the custom metadata's `object_key`. Anything but this segment's name in a
-    /// partition directory is ignored, so that a record cannot name arbitrary objects.
+    /// Returns the directory part of `object_key` in the segment's custom metadata. The key is
+    /// ignored unless it is this segment's own file name inside a partition directory, so that a
+    /// metadata record cannot point at arbitrary objects.
     fn named_directory(&self) -> Option<&str> {
         let field =
             Reader(self.custom_metadata.as_deref()?).tagged_field(OBJECT_KEY_TAG).ok()??;

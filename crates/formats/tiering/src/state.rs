@@ -15,9 +15,9 @@ use keld_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 use crate::codec::{Reader, crc32c, put_varint};
 use crate::error::{FormatError, malformed};
-use crate::index::SegmentIndex;
 use crate::record::{MetadataRecord, put_partition, put_segment, read_partition, read_segment};
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
+use crate::segment_index::SegmentIndex;
 
 const SNAPSHOT_VERSION: u8 = 1;
 
@@ -34,9 +34,9 @@ pub struct MetadataState {
 /// The state of one partition that has, or had, remote segments.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionEntry {
-    /// The partition.
+    /// The partition that the remote segments belong to.
     pub partition: RemotePartition,
-    /// Its segments.
+    /// The partition's remote segments.
     pub segments: SegmentIndex,
     /// When a broker first recorded that the topic is deleted.
     pub deleted_at_ms: Option<i64>,
@@ -48,7 +48,7 @@ impl MetadataState {
         Self { topic_id, ..Self::default() }
     }
 
-    /// Applies the next record.
+    /// Applies the next record of `__remote_log_metadata`.
     pub fn apply(&mut self, record: MetadataRecord) {
         match record {
             MetadataRecord::Segment { partition, segment } => {
@@ -74,12 +74,13 @@ impl MetadataState {
         }
     }
 
-    /// The entry of a partition, if any record has named it.
+    /// Returns a partition's remote segment state, or `None` if no record of
+    /// `__remote_log_metadata` has added a segment to it.
     pub fn get(&self, id: TopicIdPartition) -> Option<&PartitionEntry> {
         self.partitions.get(&id)
     }
 
-    /// All partitions that records have named.
+    /// Iterates over all partitions that have, or had, remote segments.
     pub fn partitions(&self) -> impl Iterator<Item = &PartitionEntry> {
         self.partitions.values()
     }
@@ -91,7 +92,8 @@ impl MetadataState {
         }
     }
 
-    /// Whether a partition other than `owner` has a live segment with the objects of `segment`.
+    /// Whether a partition other than `owner` also uses the objects of `segment`, and has not begun
+    /// to delete its own entry for them.
     pub fn is_shared(&self, owner: TopicIdPartition, segment: &RemoteSegment) -> bool {
         let others = self.partitions().filter(|entry| entry.partition.id != owner);
         others
@@ -101,7 +103,8 @@ impl MetadataState {
 
     /// Encodes the state as a snapshot.
     pub fn encode(&self) -> Vec<u8> {
-        /// The size of a segment with one epoch and no custom metadata.
+        /// The encoded size in bytes of a segment with one leader epoch and no custom metadata,
+        /// used to preallocate the snapshot.
         const SEGMENT_BYTES: usize = 77;
         let segments: usize = self.partitions().map(|entry| entry.segments.iter().len()).sum();
         let mut out = Vec::with_capacity(segments * SEGMENT_BYTES + 4096);
@@ -124,7 +127,7 @@ impl MetadataState {
         out
     }
 
-    /// Decodes a snapshot.
+    /// Decodes a snapshot of the remote segment state, and verifies its checksum.
     pub fn decode(snapshot: &[u8]) -> Result<Self, FormatError> {
         let Some((content, _)) = snapshot
             .split_last_chunk()

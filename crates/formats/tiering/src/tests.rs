@@ -21,8 +21,9 @@ fn epochs(entries: &[(i32, i64)]) -> Vec<(LeaderEpoch, Offset)> {
     entries.iter().map(|&(epoch, offset)| (LeaderEpoch::new(epoch), Offset::new(offset))).collect()
 }
 
-/// A started segment from its first epoch's offset up to `end`, exclusive. A record has 10 bytes,
-/// and its offset as its timestamp.
+/// Builds a segment in the state `CopyStarted`. `entries` are its leader epochs with their first
+/// offsets, and `end` is its exclusive end offset. Each record takes 10 bytes and has its offset as
+/// its timestamp.
 fn segment(id: u64, entries: &[(i32, i64)], end: i64) -> RemoteSegment {
     let start = entries[0].1;
     RemoteSegment {

@@ -35,8 +35,8 @@ impl TopicId {
         self.0
     }
 
-    /// The id of a topic that undeletes this one. Its first half is derived from this id, and its
-    /// second half comes from `random`.
+    /// Returns the ID for the new topic that is created when this topic is undeleted. Its first
+    /// half is derived from this ID, and its second half comes from `random`.
     #[must_use]
     pub const fn continuation(self, random: Uuid) -> Self {
         let folded = self.0.most_significant().rotate_left(29) ^ self.0.least_significant();
@@ -44,7 +44,7 @@ impl TopicId {
         Self(Uuid::from_parts(folded & (u64::MAX >> 1), random.least_significant()))
     }
 
-    /// Whether this is the id of a topic that undeleted the topic `earlier`.
+    /// Whether this is the ID of a topic that was created by undeleting the topic `earlier`.
     pub fn continues(self, earlier: Self) -> bool {
         earlier.continuation(self.0) == self
     }

@@ -12,7 +12,7 @@ pub struct Uuid([u8; 16]);
 impl Uuid {
     /// All zero: "no id" in every Kafka format.
     pub const ZERO: Self = Self([0; 16]);
-    /// The id of `__cluster_metadata`.
+    /// The UUID with the value 1, which Kafka reserves as the topic ID of `__cluster_metadata`.
     pub const ONE: Self = Self::from_parts(0, 1);
 
     /// Creates a UUID from its sixteen wire bytes.

@@ -7,7 +7,8 @@ use crate::messages::EnvelopeResponse;
 use bytes::Bytes;
 use keld_types::Offset;
 
-/// The number of the tagged field. It follows the audit report's.
+/// The number of the tagged field that carries the controller's applied metadata offset in an
+/// Envelope response. It is one above the tag of the audit report extension.
 const TAG: u32 = 10_001;
 
 impl EnvelopeResponse {

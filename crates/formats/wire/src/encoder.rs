@@ -519,7 +519,8 @@ impl Encoder {
         }
     }
 
-    /// Returns an error if a field has a non-default value in a version that lacks it.
+    /// Checks a `field` that message `version` does not have. Fails unless `is_default` says that
+    /// the field has its default value.
     pub fn only_default(
         &self,
         is_default: bool,

@@ -165,7 +165,7 @@ pub enum EncodeError {
     /// An unknown tagged field uses the tag of a known one.
     #[error("unknown tagged field {tag} has the tag of a known field")]
     TagTaken {
-        /// The tag number that both fields use.
+        /// The tag number that both an unknown and a known tagged field use.
         tag: u32,
     },
     /// The message cannot be encoded as a single buffer, because some of its records are file

@@ -6,7 +6,7 @@
 //! and file ranges. Counts and lengths are checked against the input before any allocation. Records
 //! are opaque here, and `keld-record` parses them.
 
-mod advertised;
+mod advertised_versions;
 mod api_key;
 mod applied_offset;
 mod audit_report;
@@ -19,13 +19,13 @@ mod encoder;
 mod error;
 mod expected_offset;
 mod fetch_filter;
+mod fixed_width;
 mod frame;
 mod header;
 mod marker_offset;
 mod message;
 pub mod messages;
 pub mod metadata_records;
-mod plain;
 mod principal_groups;
 pub mod quorum_records;
 mod records;
@@ -45,6 +45,7 @@ pub use encoded::{Encoded, EncodedPart};
 pub use encoder::{Encoder, TagWriter};
 pub use error::{DecodeError, EncodeError};
 pub use fetch_filter::{FetchFilter, SkippedRecords};
+pub use fixed_width::Plain;
 pub use frame::{
     FRAME_LENGTH_BYTES, FrameError, encode_request, encode_response, frame_length, parse_request,
     parse_response,
@@ -52,7 +53,6 @@ pub use frame::{
 pub use header::RequestPreamble;
 pub use message::{Decode, Encode, Message, Rpc, decode_message, encode_message};
 pub use messages::{RequestHeader, ResponseHeader};
-pub use plain::Plain;
 pub use records::{Records, RecordsPart};
 pub use request::Request;
 pub use response::Response;

@@ -6,16 +6,17 @@ use crate::messages::write_txn_markers_response::WritableTxnMarkerPartitionResul
 use bytes::Bytes;
 use keld_types::Offset;
 
-/// The tag of the marker's offset. It is far above Kafka's own tags, which count up from 0.
+/// The number of the tagged field that carries a transaction marker's offset. It is far above
+/// Kafka's own tags, which count up from 0.
 const TAG: u32 = 27_500;
 
 impl WritableTxnMarkerPartitionResult {
-    /// Reports the offset at which the marker was written.
+    /// Adds to this WriteTxnMarkers result the offset at which the transaction marker was written.
     pub fn set_marker_offset(&mut self, offset: Offset) {
         self.unknown_tagged_fields.insert(TAG, Bytes::copy_from_slice(&offset.get().to_be_bytes()));
     }
 
-    /// The offset at which the marker was written, if the broker reported it.
+    /// Returns the offset at which the transaction marker was written, if the broker reported it.
     pub fn marker_offset(&self) -> Option<Offset> {
         let bytes = self.unknown_tagged_fields.get(TAG)?[..].try_into().ok()?;
         Some(Offset::new(i64::from_be_bytes(bytes)))

@@ -1,4 +1,5 @@
-//! Tests of when marks are written, and when they claim to list all commits.
+//! Tests of when marks (offset checkpoints) are written, and when they claim to list all
+//! transaction commits.
 
 use super::*;
 use crate::mark::PartitionMark;
@@ -6,8 +7,9 @@ use keld_types::Uuid;
 
 const TOPIC: Id = Id(Uuid::from_parts(1, 1));
 
-/// A round of one broker with one transactional partition that ends at `end`. The broker has
-/// coordinated `total` commits, and reports the last `new` of them.
+/// Builds a round of reports from one broker, whose only partition is transactional and ends at
+/// offset `end`. The broker has coordinated `total` transaction commits, and reports the last `new`
+/// of them.
 fn round(end: i64, total: u64, new: usize) -> Round {
     let partition = PartitionMark { end, transactional: true, ..PartitionMark::default() };
     let partitions = [(TOPIC, [(0, partition)].into())].into();
@@ -25,7 +27,8 @@ fn round(end: i64, total: u64, new: usize) -> Round {
     }
 }
 
-/// Returns whether the round's mark is complete, or `None` if it needs no mark.
+/// Feeds `round` to `builder` and treats the resulting mark (offset checkpoint) as written. Returns
+/// whether the mark lists all commits, or `None` if no mark is needed.
 fn step(builder: &mut MarkBuilder, round: Round) -> Option<bool> {
     builder.observe(round);
     let mark = builder.next_mark(0)?;

@@ -52,7 +52,7 @@ fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Metadata
     .into()
 }
 
-/// Records for every kind of state that an image holds.
+/// Returns metadata records that together create every kind of state that a metadata image holds.
 fn everything() -> Vec<MetadataRecord> {
     let quota = |key: &str, value, remove| {
         let entity_name = Some("alice".into());

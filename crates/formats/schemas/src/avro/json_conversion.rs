@@ -68,7 +68,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Fails if bytes remain after the value.
+    /// Fails if input bytes remain after the decoded Avro value.
     pub(super) fn end(&self) -> Result<(), SchemaError> {
         match self.rest.len() {
             0 => Ok(()),

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// properties.
 const LOGICAL: [&str; 3] = ["logicalType", "precision", "scale"];
 
-/// Returns a copy with its properties and aliases sorted.
+/// Returns a copy of the Avro schema with its custom attributes and aliases sorted.
 pub(super) fn sorted(schema: &AvroSchema) -> AvroSchema {
     let mut schema = schema.clone();
     for one in &mut schema.types {

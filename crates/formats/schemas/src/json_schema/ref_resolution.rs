@@ -61,7 +61,7 @@ pub(super) struct Node<'a> {
     documents: &'a Documents,
     /// The index of the JSON Schema document that contains this subschema.
     document: usize,
-    /// The nearest enclosing schema with its own ID, which `#` refers to.
+    /// The nearest enclosing JSON Schema with its own ID. A `$ref` of `#` resolves to it.
     resource: &'a Json,
 }
 

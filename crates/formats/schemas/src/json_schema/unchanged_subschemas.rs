@@ -1,13 +1,13 @@
-//! Finds subschemas that a new version has not changed. They are compatible without a comparison,
-//! however many alternatives they have.
+//! Finds the JSON subschemas that a new schema version has not changed. They are compatible without
+//! a full comparison, however many `anyOf` or `oneOf` alternatives they have.
 
 use super::ref_resolution::{Node, REFERENCE_KEYWORDS};
 use super::schema_validity::{Shape, is_metaschema, shape_of};
 use crate::json::Json;
 use std::collections::BTreeSet;
 
-/// The maximum number of subschema pairs that one compatibility check tests for being identical. It
-/// exceeds the number of subschemas in the largest allowed schema.
+/// The maximum number of JSON subschema pairs that one compatibility check tests for being
+/// identical. It exceeds the number of subschemas in the largest allowed schema.
 const PAIRS_MAX: usize = 3_000_000;
 
 /// Keywords that do not affect which values are valid.
@@ -26,7 +26,8 @@ pub(super) struct IdenticalSchemas {
 }
 
 impl IdenticalSchemas {
-    /// Whether two schemas, and all that they refer to, differ at most in annotations.
+    /// Whether the JSON Schemas `old` and `new`, and all schemas that they refer to, are identical
+    /// apart from annotations such as `title`.
     pub(super) fn contains(&mut self, old: Node<'_>, new: Node<'_>) -> bool {
         let mut seen = BTreeSet::new();
         let mut pending = vec![(old, new)];

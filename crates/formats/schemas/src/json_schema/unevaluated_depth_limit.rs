@@ -49,7 +49,9 @@ struct Heights<'a> {
 }
 
 impl Heights<'_> {
-    /// Returns the number of levels below `schema`, or `None` if that exceeds `DEPTH_MAX`.
+    /// Returns the number of subschema nesting levels below the JSON Schema `schema`, or `None` if
+    /// that exceeds `DEPTH_MAX`. `edge` is how `schema` was reached, and `depth` is its own nesting
+    /// level.
     fn measure(&mut self, schema: &Value, edge: Edge, depth: usize) -> Option<usize> {
         let Value::Object(keywords) = schema else { return Some(0) };
         let key = (std::ptr::from_ref(schema).addr(), edge);

@@ -13,7 +13,7 @@ use std::cell::Cell;
 /// stack limit.
 pub(super) const BUDGET_KEYWORD: &str = "keld:budget";
 
-/// The maximum number of references that one validation follows.
+/// The maximum number of `$ref` references that one JSON Schema validation follows.
 const STEPS_MAX: usize = 1_000_000;
 
 /// The maximum number of references that a JSON Schema validation follows in two cases: while it

@@ -280,7 +280,8 @@ impl Reader {
     }
 }
 
-/// Turns a field whose type is a map entry or a group into a `map` or `group` declaration.
+/// Restores the `.proto` syntax of a field decoded from a descriptor. A field whose type is a map
+/// entry message becomes a `map` declaration, and a group field becomes a `group` declaration.
 fn inline_type(field: &mut Field, entries: &[Message], types: &mut [Definition]) {
     match &mut field.of {
         FieldType::Plain(name) => {

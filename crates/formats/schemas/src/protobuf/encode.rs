@@ -37,7 +37,7 @@ const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
 #[derive(Clone, Copy)]
 struct Target<'a> {
     type_name: &'a str,
-    /// The scope in which `type_name` is resolved.
+    /// The full name of the Protobuf scope in which the field's `type_name` is resolved.
     scope: &'a str,
     number: u32,
     is_group: bool,

@@ -1,6 +1,8 @@
-//! The imports that need no reference: Google's well-known and common types, and Confluent's.
+//! The built-in `.proto` files that a schema can import without a registry reference: Google's
+//! well-known and common types, and Confluent's.
 //!
-//! `google/protobuf` comes from `prost-reflect`. The others are reduced to names, numbers and types.
+//! `google/protobuf` comes from `prost-reflect`. The other files are reduced to their names, field
+//! numbers and types.
 
 use super::{File, descriptor, parse};
 use prost_reflect::DescriptorPool;

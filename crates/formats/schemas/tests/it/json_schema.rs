@@ -1,4 +1,4 @@
-//! JSON Schema validation, and the compatibility of recursive schemas.
+//! Tests of JSON Schema validation, and of the compatibility of recursive schemas.
 
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Level, Policy, Reference, Rule, Schema, check};

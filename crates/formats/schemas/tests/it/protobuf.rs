@@ -1,4 +1,4 @@
-//! Protobuf descriptors and the JSON mapping.
+//! Tests of Protobuf descriptors and of Protobuf's JSON mapping.
 
 use keld_schemas::json::Json;
 use keld_schemas::protobuf::ProtobufSchema;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-/// Unknown fields are rejected here too, or damage to a name could hide the checksums.
+/// The top-level JSON object of a segment manifest. Unknown fields are rejected, because a
+/// corrupted field name would otherwise silently disable the checksums.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct ManifestJson {
@@ -21,7 +22,8 @@ pub(super) struct ManifestJson {
     pub(super) remote_log_segment_metadata: Option<SegmentJson>,
 }
 
-/// `fixed` has the two chunk sizes, and `variable` the list.
+/// The manifest's description of how a segment is split into chunks. Kind `fixed` sets the two
+/// `transformed_chunk_size` fields. Kind `variable` lists every size in `transformed_chunks`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ChunkIndexJson {
@@ -66,7 +68,8 @@ pub(super) struct SegmentJson {
     /// The CRC-32C of the `.indexes` object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) keld_indexes_crc32c: Option<u32>,
-    /// The CRC-32C of the manifest's known fields, encoded without this one.
+    /// The CRC-32C of the manifest's JSON, re-encoded from its known fields with this field left
+    /// out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) keld_manifest_crc32c: Option<u32>,
 }

@@ -1,4 +1,5 @@
-//! The records and objects, compared with bytes from Kafka 4.4 and Aiven's plugin.
+//! Tests that tiered storage records and objects match the bytes written by Kafka 4.4 and Aiven's
+//! plugin.
 
 use bytes::Bytes;
 use keld_types::{PartitionIndex, base64};

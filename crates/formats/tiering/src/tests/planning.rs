@@ -1,4 +1,4 @@
-//! Look-ups in the segment index, and the planner's decisions.
+//! Tests of look-ups in the remote segment index, and of the upload and retention decisions.
 
 use keld_types::{LeaderEpoch, Offset};
 
@@ -9,7 +9,7 @@ use crate::{
     SegmentIndex, SegmentState,
 };
 
-/// A replica and its partition's remote segments, at the time 1000.
+/// A test fixture: a replica and its partition's remote segments, with the clock at 1000 ms.
 struct Fixture {
     state: MetadataState,
     empty: SegmentIndex,
@@ -21,7 +21,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// `bounds` holds the base offsets of the local segments, then the log end.
+    /// Creates a replica with the leader epoch history `lineage`. `bounds` holds the base offsets
+    /// of the local segments, followed by the log end offset.
     fn new(lineage: &[(i32, i64)], bounds: &[i64]) -> Self {
         let segments = bounds.windows(2).map(|pair| LocalSegment {
             base_offset: Offset::new(pair[0]),

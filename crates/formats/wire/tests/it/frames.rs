@@ -1,4 +1,4 @@
-//! Frames and headers.
+//! Tests of request and response frames and their headers.
 
 use bytes::Bytes;
 use keld_wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};

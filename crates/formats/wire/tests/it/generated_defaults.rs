@@ -1,4 +1,4 @@
-//! A message's `Default` is the schema's default.
+//! Tests that each message's `Default` value matches the defaults in its schema.
 
 use crate::schemas::every;
 use crate::value::{Schema, Struct};

@@ -1,8 +1,8 @@
-//! Agreement with Kafka's own Java classes, in both directions, through one JVM.
+//! Tests that this crate agrees with Kafka's own Java classes, which run in one JVM.
 //!
-//! For every message at every version: Kafka reads our bytes and writes them again equal; the JSON
-//! Kafka makes of them is the JSON our schemas say; from our JSON Kafka writes our bytes. The
-//! program is `tests/java/wire-oracle/WireOracle.java`.
+//! For every message at every version, Kafka must re-encode our bytes unchanged, convert them to
+//! the JSON that our schemas predict, and encode our JSON to our bytes. The Java program is
+//! `tests/java/wire-oracle/WireOracle.java`.
 
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::Path;

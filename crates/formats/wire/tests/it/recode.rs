@@ -7,7 +7,7 @@ use keld_wire::{DecodeError, Decoder, EncodeError, Encoder, Message, VersionRang
 pub(crate) struct Recoder {
     /// The message's name in Kafka.
     pub(crate) name: &'static str,
-    /// The directory of the message's schema.
+    /// The subdirectory of `schemas` that holds the message's schema file.
     pub(crate) group: &'static str,
     /// The message versions that this release supports.
     pub(crate) versions: VersionRange,
@@ -15,7 +15,7 @@ pub(crate) struct Recoder {
     pub(crate) decode: fn(Bytes, i16) -> Result<usize, DecodeError>,
     /// Decodes and re-encodes the input. Also returns the number of trailing bytes.
     pub(crate) recode: fn(Bytes, i16) -> Result<(Bytes, usize), String>,
-    /// Writes an instance with every field at its default.
+    /// Encodes the message in the given version, with every field at its default.
     pub(crate) default: fn(i16) -> Result<Bytes, EncodeError>,
 }
 

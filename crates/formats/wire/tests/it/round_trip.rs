@@ -1,4 +1,5 @@
-//! Every message at every version: bytes made from the schema are read and written back equal.
+//! Round-trip tests for every message at every version. Random bytes generated from the schema are
+//! decoded and encoded again, and must not change.
 
 use bytes::Bytes;
 

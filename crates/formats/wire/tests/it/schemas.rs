@@ -1,4 +1,5 @@
-//! The schemas of `crates/formats/wire/schemas`, joined with the generated messages.
+//! Loads the schema files in `crates/formats/wire/schemas`, and pairs each with its generated
+//! message type.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Tests that the record tables produce the same JSON as Kafka's converters.
+//! Tests that decoding stored records with their runtime schemas (`shapes`) gives the same JSON as
+//! Kafka's converters.
 //!
 //! The expected JSON comes from `Schema::json`, which `kafka_java` compares with Kafka's classes.
 

@@ -1,6 +1,8 @@
-//! Values of a schema: random ones, their bytes and their JSON as Kafka writes it.
+//! Random test values for a message schema, with their wire bytes and their JSON as Kafka writes
+//! it.
 //!
-//! Written from the protocol's description and the schemas alone, apart from the crate's own code.
+//! This code is written only from the protocol's description and the schemas, so that it is
+//! independent of the crate under test.
 
 use keld_types::Uuid;
 use serde_json::{Map, Value as Json, json};

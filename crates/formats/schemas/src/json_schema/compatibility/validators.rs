@@ -24,7 +24,8 @@ impl Validators {
         self.is_valid(node, value) == Some(false)
     }
 
-    /// Returns `None` if the subschema does not compile or the validation takes too many steps.
+    /// Whether `value` is valid for the JSON subschema `node`. Returns `None` if the subschema does
+    /// not compile or the validation takes too many steps.
     fn is_valid(&mut self, node: Node<'_>, value: &Json) -> Option<bool> {
         let compile = || CompiledSchema::new(&bundle(node).ok()?).ok();
         let compiled = self.by_address.entry(node.address()).or_insert_with(compile);

@@ -1,4 +1,5 @@
-//! Tests of the cut through transactions, on one topic with a few partitions.
+//! Tests that the end offsets chosen for a restore split no transaction. They use one topic with a
+//! few partitions.
 
 use super::*;
 use crate::id::Id;
@@ -7,7 +8,9 @@ use keld_types::Uuid;
 
 const TOPIC: Id = Id(Uuid::from_parts(1, 1));
 
-/// A complete mark of transactional partitions. A commit lists `(partition, marker offset)`.
+/// Builds a mark (offset checkpoint) that lists all commits, for transactional partitions with the
+/// end offsets `ends`. Each entry of `commits` lists one transaction's `(partition, marker offset)`
+/// pairs.
 fn mark(ends: &[i64], commits: &[&[(i32, i64)]]) -> Mark {
     let partition =
         |&end| PartitionMark { stable: end, end, transactional: true, ..PartitionMark::default() };
@@ -123,7 +126,8 @@ fn a_group_goes_back_to_before_an_excluded_transaction_that_committed_its_offset
     assert_eq!(cut(&limits(&[20, 12]), &marks).groups, expected);
 }
 
-/// Three transactions on three partitions, with every order of markers in two of them.
+/// Compares `cut` with an exhaustive search, for three transactions on three partitions. Every
+/// order of the commit markers in two of the partitions is tried.
 #[test]
 fn the_cut_is_the_highest_that_tears_no_transaction() {
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];

@@ -1,50 +1,63 @@
 //! Chooses the end offsets of a restore so that no transaction is restored in part.
 //!
-//! A transaction is restored if its commit marker lies below the end. A transaction that is open at
-//! the end is aborted. So the ends are lowered until each committed transaction has all of its markers
-//! below them, or none. Lowering an end can exclude further markers, so this repeats.
+//! A transaction is restored in a partition if its commit marker lies below the partition's end
+//! offset. A transaction that is open at the end offset is aborted. So the end offsets are lowered
+//! until each committed transaction has all of its markers below them, or none. Lowering an end
+//! offset can exclude further markers, so this repeats.
 //!
-//! Transactions that no mark lists (after a coordinator failover, and after the last mark) are treated
-//! as one large transaction, which spans the offsets between the surrounding complete marks.
+//! The catalog's marks (periodic offset checkpoints) list the committed transactions. Some are not
+//! listed: those after a coordinator failover, and those after the last mark. They are treated as
+//! one large transaction, which spans the offsets between the surrounding marks that list all
+//! commits.
 
 use crate::id::PartitionKey;
 use crate::mark::{CommittedOffset, GroupOffsets, Mark};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far one partition could be restored on its own.
+/// How far one partition could be restored if transactions across partitions were ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Limit {
-    /// The highest possible end offset.
+    /// The highest end offset up to which the partition can be restored.
     pub end: i64,
-    /// The end offset of an earlier restore of this partition, below which transactions are whole.
+    /// The end offset of an earlier restore of this partition. No transaction below it is restored
+    /// only in part.
     pub restored_end: i64,
-    /// Whether the partition may have transactions after the last mark.
+    /// Whether the partition may have transactions that are newer than the catalog's last mark
+    /// (offset checkpoint).
     pub transactional: bool,
 }
 
-/// The result of [`cut`].
+/// The end offsets and group offsets at which a restore splits no transaction, as computed by
+/// [`cut`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cut {
-    /// The end offset of each partition.
+    /// The exclusive offset up to which each partition is restored.
     pub ends: BTreeMap<PartitionKey, i64>,
-    /// The groups' offsets, without those that an excluded transaction committed.
+    /// The consumer groups' committed offsets to restore. Offsets committed by a transaction that
+    /// the restore leaves out are rolled back.
     pub groups: Vec<GroupOffsets>,
-    /// Whether earlier marks could lower the result. If they exist, repeat the cut with them.
+    /// Whether older marks (offset checkpoints) than those passed to `cut` could lower the restored
+    /// offsets. If the catalog has older marks, call `cut` again with them.
     pub needs_earlier_marks: bool,
 }
 
-/// Offsets that must be restored together.
+/// A set of commit markers that a restore must include completely or not at all. It is one
+/// transaction, or all unlisted transactions of a period.
 struct Unit {
-    /// For each partition, the first offset that may be a marker, and the offset after the last.
+    /// For each partition, the offset range in which the commit markers may lie, as start and
+    /// exclusive end.
     markers: Vec<(PartitionKey, i64, i64)>,
-    /// The number of leading marks whose group offsets do not reflect the unit.
+    /// The number of marks (offset checkpoints), counted from the oldest, whose group offsets
+    /// predate these transactions.
     marks_before: usize,
-    /// The affected partitions of `__consumer_offsets`. `None` stands for all transactional ones.
+    /// The partitions of `__consumer_offsets` in which these transactions committed group offsets.
+    /// `None` means every partition that has transactional producers.
     group_shards: Option<Vec<i32>>,
 }
 
-/// Computes the highest end offsets within `limits` that keep every transaction whole. `marks` are
-/// consecutive and oldest first. Partitions that `limits` lacks are not restored and are ignored.
+/// Computes the highest end offsets for a restore, within `limits`, that split no transaction.
+/// `marks` are the catalog's offset checkpoints, consecutive and oldest first. Partitions that
+/// `limits` lacks are not restored and are ignored.
 pub fn cut(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Cut {
     let mut ends: BTreeMap<_, _> = limits.iter().map(|(key, limit)| (*key, limit.end)).collect();
     // A single partition cannot have part of a transaction.
@@ -94,7 +107,9 @@ fn commit_units<'a>(
     })
 }
 
-/// One unit for each run of marks that lack commits. The time after the last mark is such a run.
+/// Returns one all-or-nothing `Unit` for each period whose transactions are unknown. Such a period
+/// is a run of marks (offset checkpoints) that do not list all commits, or the time after the last
+/// mark.
 fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<Unit> {
     let unit = |first: usize, closing: Option<usize>| {
         let before = first.checked_sub(1).map(|index| &marks[index]);
@@ -122,8 +137,9 @@ fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<
     units
 }
 
-/// The offsets of the last mark. A group that may have committed offsets in an excluded transaction
-/// goes back to the last mark before it, so that it skips no input of the missing output.
+/// Returns the group offsets to restore, normally those of the last mark (offset checkpoint). A
+/// group that may have committed offsets in an `excluded` transaction gets the offsets of the last
+/// mark before that transaction. It then reprocesses the input whose output was not restored.
 fn groups(marks: &[Mark], excluded: &[Unit]) -> Vec<GroupOffsets> {
     let rewinds: BTreeSet<(Option<i32>, usize)> = excluded
         .iter()

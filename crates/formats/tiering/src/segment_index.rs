@@ -1,7 +1,8 @@
 //! The remote segments of one partition, with look-ups by offset, leader epoch and time.
 //!
-//! Segments of different leaders overlap, and some belong to a history that an unclean election
-//! abandoned. A look-up therefore takes the replica's [`Lineage`].
+//! Segments of different leaders overlap, and some hold records that an unclean election abandoned.
+//! A look-up therefore takes the replica's leader epoch history ([`Lineage`]), and ignores segments
+//! that do not match it.
 
 use std::collections::VecDeque;
 
@@ -13,39 +14,44 @@ use crate::segment::{RemoteSegment, SegmentState};
 /// A replica's leader epoch history.
 #[derive(Clone, Copy, Debug)]
 pub struct Lineage<'a> {
-    /// Each epoch with its first offset, in ascending order.
+    /// Each leader epoch with its first offset, in ascending order.
     pub epochs: &'a [(LeaderEpoch, Offset)],
-    /// The end of the last epoch.
+    /// The replica's log end offset, where its last leader epoch ends.
     pub log_end: Offset,
 }
 
-/// The part of a finished segment that belongs to a lineage.
+/// The part of a fully uploaded segment whose leader epochs match a replica's epoch history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentSpan<'a> {
     /// The segment.
     pub segment: &'a RemoteSegment,
-    /// The offset at which the segment ends or leaves the lineage, exclusive.
+    /// The exclusive end of the span: the segment's end, or the offset at which its leader epochs
+    /// stop matching the replica's.
     pub end: Offset,
 }
 
 /// The remote segments of one partition, in every state but `DeleteFinished`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SegmentIndex {
-    /// Sorted by start offset.
+    /// The partition's remote segments, sorted by start offset.
     entries: VecDeque<Entry>,
-    /// The end of the highest finished segment whose deletion has begun, exclusive.
+    /// The offset up to which fully uploaded segments have been deleted or are being deleted,
+    /// exclusive.
     pub(crate) deleted_end: Option<Offset>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
     segment: RemoteSegment,
-    /// An upper bound of the end offsets of this and all earlier entries. It stops backward scans.
+    /// An upper bound on the end offsets of this segment and all earlier ones in the index. A
+    /// backward search for an offset stops once this is below that offset.
     reach: Offset,
 }
 
 impl SegmentIndex {
-    /// The finished segment of `lineage` that contains `offset` and reaches furthest.
+    /// Finds a fully uploaded segment that contains `offset` and matches the leader epoch history
+    /// `lineage` there. Of several, it prefers the newest epoch at `offset`, and then the one that
+    /// matches furthest.
     pub fn find(&self, offset: Offset, lineage: Lineage<'_>) -> Option<SegmentSpan<'_>> {
         self.containing(offset)
             .map(|segment| SegmentSpan { segment, end: lineage.shared_end(segment, offset) })
@@ -53,15 +59,16 @@ impl SegmentIndex {
             .max_by_key(|span| (epoch_at(span.segment, offset).0, span.end))
     }
 
-    /// The finished segment in which `offset` has the leader epoch `epoch`. Of several, the one
-    /// that ends first is returned.
+    /// Finds the fully uploaded segment in which `offset` has the leader epoch `epoch`. Of several,
+    /// the one that ends first is returned.
     pub fn find_in_epoch(&self, offset: Offset, epoch: LeaderEpoch) -> Option<&RemoteSegment> {
         self.containing(offset)
             .filter(|segment| epoch_at(segment, offset).0 == epoch)
             .min_by_key(|segment| segment.end_offset)
     }
 
-    /// The first span from `from` on whose segment has a timestamp of at least `timestamp_ms`.
+    /// Finds the first remote segment at or after offset `from` whose largest timestamp is at least
+    /// `timestamp_ms`. Only segments that match the leader epoch history `lineage` count.
     pub fn find_by_time(
         &self,
         timestamp_ms: i64,
@@ -75,7 +82,8 @@ impl SegmentIndex {
         Some(span)
     }
 
-    /// The spans of `lineage` from `from` on, in offset order. Gaps are skipped.
+    /// Iterates over the parts of remote segments that match the leader epoch history `lineage`, in
+    /// offset order, starting at offset `from`. Gaps are skipped.
     pub fn spans<'a>(
         &'a self,
         from: Offset,
@@ -84,7 +92,8 @@ impl SegmentIndex {
         self.spans_with_starts(from, lineage).map(|(_, span)| span)
     }
 
-    /// The first offset at or after `from` that no finished segment of `lineage` contains.
+    /// Returns the first offset at or after `from` that is not in the remote tier. Only fully
+    /// uploaded segments that match the leader epoch history `lineage` count.
     pub fn covered_end(&self, mut from: Offset, lineage: Lineage<'_>) -> Offset {
         while let Some(span) = self.find(from, lineage) {
             from = span.end;
@@ -92,7 +101,8 @@ impl SegmentIndex {
         from
     }
 
-    /// The highest offset in a finished segment of `lineage`.
+    /// Returns the highest offset in a fully uploaded segment that matches the leader epoch history
+    /// `lineage`.
     pub fn last_offset(&self, lineage: Lineage<'_>) -> Option<Offset> {
         let mut end = None;
         for Entry { segment, reach } in self.entries.iter().rev() {
@@ -106,7 +116,8 @@ impl SegmentIndex {
         end.map(|end| Offset::new(end.get() - 1))
     }
 
-    /// The segment with this ID, in any state. Takes linear time for a segment in the middle.
+    /// Returns the segment with this ID, in any state. The search starts from both ends of the
+    /// index, so it takes linear time for a segment in the middle.
     pub fn get(&self, id: Uuid) -> Option<&RemoteSegment> {
         self.position(id).map(|position| &self.entries[position].segment)
     }
@@ -130,13 +141,14 @@ impl SegmentIndex {
         self.entries.is_empty()
     }
 
-    /// An offset that the partition's remote segments have reached: the highest start offset, or
-    /// the end of the deleted ones.
+    /// Returns an offset that the partition's remote log is known to have reached. It is the higher
+    /// of the newest segment's start offset and the end of the deleted segments.
     pub fn highest_start_or_deletion(&self) -> Option<Offset> {
         self.entries.back().map(|entry| entry.segment.start_offset).max(self.deleted_end)
     }
 
-    /// Like [`Self::spans`], with the first offset of each span that no earlier one contains.
+    /// Like [`Self::spans`], but pairs each span with the offset at which it starts. Offsets that
+    /// an earlier span covers are not counted again.
     pub(crate) fn spans_with_starts<'a>(
         &'a self,
         from: Offset,
@@ -146,7 +158,8 @@ impl SegmentIndex {
         std::iter::successors(first, move |(_, span)| self.next_span(span.end, lineage))
     }
 
-    /// Adds a segment, unless it is known. Producers retry, so records can repeat.
+    /// Adds a segment, unless the index already has it. A record of `__remote_log_metadata` can
+    /// appear twice, because its producer retries.
     pub(crate) fn insert(&mut self, segment: RemoteSegment) {
         if self.get_same(&segment).is_some() {
             return;
@@ -202,7 +215,8 @@ impl SegmentIndex {
         self.entries.capacity() * size_of::<Entry>() + boxes.sum::<usize>()
     }
 
-    /// Searches from both ends, because uploads finish at the back and deletions at the front.
+    /// Returns the position of the segment with this ID. It searches from both ends, because
+    /// uploads finish at the back and deletions at the front.
     fn position(&self, id: Uuid) -> Option<usize> {
         let count = self.entries.len();
         let mut order = (0..count.div_ceil(2)).flat_map(|step| [count - 1 - step, step]);
@@ -223,7 +237,8 @@ impl SegmentIndex {
         )
     }
 
-    /// The span at `from`, or the first one after it, with its first offset.
+    /// Returns the first part of a remote segment at or after offset `from` that matches the leader
+    /// epoch history `lineage`, with the offset at which that part starts.
     fn next_span(&self, from: Offset, lineage: Lineage<'_>) -> Option<(Offset, SegmentSpan<'_>)> {
         if let Some(span) = self.find(from, lineage) {
             return Some((from, span));
@@ -237,8 +252,9 @@ impl SegmentIndex {
 }
 
 impl Lineage<'_> {
-    /// How far from `offset` on `segment` has the same epochs as this lineage. Offsets before the
-    /// lineage's first epoch match any epoch that is not newer.
+    /// Compares the leader epochs of `segment` with this epoch history, starting at `offset`.
+    /// Returns the offset at which they first differ, or at which either ends. Below the history's
+    /// first epoch, any epoch that is not newer than that one matches.
     fn shared_end(self, segment: &RemoteSegment, mut offset: Offset) -> Offset {
         let limit = segment.end_offset.next().min(self.log_end);
         while offset < limit {
@@ -257,8 +273,9 @@ impl Lineage<'_> {
         offset
     }
 
-    /// The first range of `segment` at or after `from` that belongs to this lineage. It can begin
-    /// after the segment's start: an uploader does not know the epochs below its log start.
+    /// Returns the first offset range of `segment`, at or after `from`, whose leader epochs match
+    /// this epoch history. The range can begin after the segment's start, because the uploading
+    /// broker does not know the epochs below its log start offset.
     fn shared_range(self, segment: &RemoteSegment, from: Offset) -> Option<(Offset, Offset)> {
         let from = from.max(segment.start_offset);
         let starts = self.epochs.iter().map(|(_, start)| *start);
@@ -269,7 +286,7 @@ impl Lineage<'_> {
     }
 }
 
-/// The epoch of `offset` in `segment`, and the exclusive end of that epoch.
+/// Returns the leader epoch of `offset` in `segment`, and the exclusive end offset of that epoch.
 fn epoch_at(segment: &RemoteSegment, offset: Offset) -> (LeaderEpoch, Offset) {
     let next = segment.epochs.partition_point(|(_, start)| *start <= offset).max(1);
     let epoch = segment.epochs.get(next - 1).map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch);

@@ -1,4 +1,4 @@
-//! Values of fixed width.
+//! Fixed-width protocol values, such as integers and UUIDs, that can be array elements.
 
 use keld_types::{ErrorCode, Uuid};
 

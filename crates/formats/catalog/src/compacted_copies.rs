@@ -1,20 +1,25 @@
-//! Copies of compacted partitions, which tiered storage does not cover.
+//! Backup copies of compacted partitions in the object store. Tiered storage does not cover such
+//! partitions.
 //!
-//! A copy is a series of chunks of record batches. A generation starts with the whole compacted log
-//! and continues with what is appended. Its first part lacks records that later ones replaced, so it
-//! represents the partition only from the offset at which it was taken.
+//! A copy is a series of objects (chunks) that hold record batches. The chunks form generations. A
+//! generation starts with a full copy of the compacted log and continues with the batches appended
+//! later. The full copy lacks records that compaction had removed. So a generation is accurate only
+//! for restores up to at least the offset at which the full copy was taken.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// One object of a copy. Its name holds all fields but `bytes`, in this order.
+/// One object in the backup copy of a compacted partition. The object's name encodes all fields
+/// except `bytes`, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Chunk {
-    /// When the chunk's generation began, in Unix milliseconds.
+    /// The start time of the chunk's generation (a full copy of the log plus later appends), in
+    /// Unix milliseconds.
     pub generation_ms: i64,
-    /// The first offset of the generation.
+    /// The first offset of the chunk's generation (a full copy of the log plus later appends).
     pub base: i64,
-    /// The high watermark when the generation began.
+    /// The partition's high watermark when the full copy that starts this chunk's generation was
+    /// taken.
     pub valid_from: i64,
     /// The first offset that the chunk covers.
     pub start: i64,
@@ -27,13 +32,13 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    /// The object's name within the partition's directory.
+    /// Returns the chunk's object name, relative to the partition's directory in the object store.
     pub fn name(&self) -> String {
         let Self { generation_ms, base, valid_from, start, end, written_ms, .. } = self;
         format!("{generation_ms}-{base}-{valid_from}-{start}-{end}-{written_ms}.log")
     }
 
-    /// Parses an object's name.
+    /// Parses a chunk's object name. `bytes` is the object's size, which the name does not hold.
     pub fn parse(name: &str, bytes: u64) -> Option<Self> {
         let fields = name.strip_suffix(".log")?.split('-').map(|field| field.parse().ok());
         let fields: Vec<i64> = fields.collect::<Option<_>>()?;
@@ -42,29 +47,32 @@ impl Chunk {
     }
 }
 
-/// The chunks of one generation, as far as they follow each other.
+/// One generation of a compacted partition's backup: a full copy of the log plus later appends. It
+/// holds the chunks up to the first missing one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Generation {
-    /// When the generation began, in Unix milliseconds.
+    /// When this generation's full copy of the log began, in Unix milliseconds.
     pub started_ms: i64,
-    /// The lowest end offset at which the generation represents the partition.
+    /// The lowest end offset that this backup generation restores accurately. Below it, compaction
+    /// may already have removed records that were still current then.
     pub valid_from: i64,
     /// The offsets that `chunks` cover.
     pub offsets: Range<i64>,
     /// The chunks in offset order. After a leader change they can overlap.
     pub chunks: Vec<Chunk>,
-    /// The start of the first chunk after a missing one.
+    /// If a chunk of the backup is missing, the first offset of the next chunk that exists.
     pub resumes_at: Option<i64>,
 }
 
 impl Generation {
-    /// Whether the first copy of the whole log was finished.
+    /// Whether the full copy of the log, with which this backup generation starts, was finished.
     pub fn is_complete(&self) -> bool {
         self.offsets.end >= self.valid_from
     }
 }
 
-/// Sorts a partition's chunks into generations, oldest first.
+/// Groups the chunks of a compacted partition's backup into generations, oldest first. A generation
+/// is a full copy of the log plus later appends.
 pub fn generations(mut chunks: Vec<Chunk>) -> Vec<Generation> {
     chunks.sort();
     let mut all = BTreeMap::new();
@@ -87,8 +95,9 @@ pub fn generations(mut chunks: Vec<Chunk>) -> Vec<Generation> {
     all.into_values().collect()
 }
 
-/// The generation from which to restore up to `end`: the newest that represents the partition there,
-/// or else the oldest that reaches it.
+/// Chooses the backup generation from which to restore a compacted partition up to offset `end`.
+/// Only complete generations that reach `end` qualify. Returns the newest one whose full copy was
+/// taken at or before `end`, or else the oldest.
 pub fn generation_for(generations: &[Generation], end: i64) -> Option<&Generation> {
     let mut usable = generations.iter().filter(|it| it.is_complete() && it.offsets.end >= end);
     usable.clone().rfind(|it| it.valid_from <= end).or_else(|| usable.next())

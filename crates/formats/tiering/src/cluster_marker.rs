@@ -1,4 +1,5 @@
-//! The object that names the cluster that may write under a prefix.
+//! The ownership marker in the object store. It names the only cluster that may write under the
+//! store's key prefix.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,29 +9,31 @@ use crate::error::{FormatError, malformed};
 /// The key of the [`ClusterMarker`].
 pub const MARKER_KEY: &str = "keld/cluster.json";
 
-/// The owner of a prefix. Other clusters may only read there.
+/// The marker object that names the cluster that owns a key prefix in the object store. Other
+/// clusters may only read under that prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterMarker {
-    /// The owner's cluster ID.
+    /// The ID of the cluster that owns the key prefix in the object store.
     pub cluster_id: String,
 }
 
 #[derive(Serialize, Deserialize)]
 struct MarkerJson {
     cluster_id: String,
-    /// Distinguishes a damaged ID from another cluster's. A hand-written marker may omit it.
+    /// The CRC-32C of `cluster_id`, which distinguishes a damaged ID from another cluster's. A
+    /// hand-written marker may omit it.
     crc32c: Option<u32>,
 }
 
 impl ClusterMarker {
-    /// The object's content.
+    /// Encodes the ownership marker as the JSON that is stored in the object store.
     pub fn encode(&self) -> Vec<u8> {
         let crc32c = Some(crc32c(self.cluster_id.as_bytes()));
         let json = MarkerJson { cluster_id: self.cluster_id.clone(), crc32c };
         serde_json::to_vec(&json).expect("the marker has no maps")
     }
 
-    /// Parses the object's content.
+    /// Parses the JSON of an ownership marker, and verifies its checksum if it has one.
     pub fn parse(bytes: &[u8]) -> Result<Self, FormatError> {
         let json: MarkerJson = serde_json::from_slice(bytes)
             .map_err(|error| malformed(format!("the cluster marker is invalid: {error}")))?;
