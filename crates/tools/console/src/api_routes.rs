@@ -19,7 +19,8 @@ pub(crate) enum Handler {
     Login(LoginStep),
     /// Ends the caller's session.
     Logout,
-    /// Runs after the caller has been authenticated and the route's rule has been checked.
+    /// A handler that runs only after the caller has been authenticated and has passed the route's
+    /// access rule.
     Call(CallHandler),
 }
 

@@ -34,7 +34,8 @@ pub(crate) const WRONG_PASSWORD: &str = "Invalid user name or password";
 /// The listeners through which callers reach the brokers.
 #[derive(Debug)]
 pub(crate) struct BrokerAccess {
-    /// The address for displayed commands. `None` if it is the one that they use by default.
+    /// The bootstrap address to put in the `keld` commands that the console displays. `None` if
+    /// `keld` connects to that address by default.
     pub(crate) advertised: Option<String>,
     client_listener: Option<ClientListener>,
     /// The listeners on which a password is tried, in order.
@@ -44,7 +45,8 @@ pub(crate) struct BrokerAccess {
     incarnation_id: Uuid,
 }
 
-/// The network and bootstrap address with which one caller reaches the brokers.
+/// The I/O environment and bootstrap address for opening broker connections that are authenticated
+/// as one HTTP caller.
 #[derive(Clone, Debug)]
 pub(crate) struct BrokerConnector {
     pub(crate) env: Env,
@@ -120,7 +122,7 @@ impl BrokerAccess {
         self.client_listener.as_ref().is_some_and(ClientListener::has_login)
     }
 
-    /// Returns a connector that acts as `identity`.
+    /// Returns the means to open broker connections that are authenticated as `identity`.
     pub(crate) async fn connector(
         &self,
         env: &Env,

@@ -9,14 +9,14 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use keld_client::{Admin, Client};
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, read_body};
-use keld_ops::common_reports::Done;
+use keld_ops::command_results::Done;
 use keld_ops::records::{SchemaEncoding, write_record};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};
 
 use crate::api_routes::CallHandler;
-use crate::command_target::CommandTarget;
+use crate::cli_connection_option::CommandTarget;
 use crate::endpoint::{Call, Endpoint, Params};
 use crate::http_error::HttpError;
 use crate::pagination::Pagination;
@@ -80,7 +80,8 @@ pub(crate) async fn read_params(
     Ok(params)
 }
 
-/// The context of an admitted console API request.
+/// The user and Kafka client of a console API request that has passed authentication and
+/// authorization.
 pub(crate) struct Caller<'a> {
     pub(crate) runtime: &'a ConsoleRuntime,
     /// A new client with the caller's credentials.

@@ -25,7 +25,7 @@ const AREAS: &[&[Endpoint]] = &[
     topics::ENDPOINTS,
 ];
 
-/// All endpoints that run an operation.
+/// Iterates over all console API endpoints that call a `keld-ops` operation.
 pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
     AREAS.iter().copied().flatten()
 }

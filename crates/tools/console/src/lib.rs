@@ -12,7 +12,7 @@ mod api_routes;
 mod assets;
 mod broker_access;
 mod caller;
-mod command_target;
+mod cli_connection_option;
 mod endpoint;
 mod endpoints;
 mod http;

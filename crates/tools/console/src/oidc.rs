@@ -46,7 +46,8 @@ pub(crate) struct AuthorizationRequest {
 pub(crate) struct AuthorizationResponse {
     state: String,
     code: Option<String>,
-    /// The issuer, from providers that implement RFC 9207.
+    /// The issuer identifier of the identity provider. Only providers that implement RFC 9207 send
+    /// it.
     iss: Option<String>,
     error: Option<String>,
     error_description: Option<String>,
@@ -70,7 +71,7 @@ impl Tokens {
         Self { claims, id_token, refresh_token, received_ms: now_ms }
     }
 
-    /// The user, and the expiry of the tokens.
+    /// Returns the user to whom the tokens were issued, and when they expire.
     pub(crate) fn owner(&self) -> &TokenOwner {
         &self.claims.owner
     }

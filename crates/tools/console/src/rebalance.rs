@@ -21,7 +21,8 @@ pub(crate) const MOVES_STOP: &str = "moves/stop";
 /// The name of the parameter that limits a partition rebalance's copy rate.
 pub(crate) const THROTTLE: &str = "throttle";
 
-/// The name of the parameter that selects the plan of self-balancing.
+/// The name of the request parameter that makes a rebalance execute the self-balancer's current
+/// plan, instead of computing a new one.
 pub(crate) const ADVISED: &str = "advised";
 
 /// The state of the most recent partition rebalance, as the endpoint `moves/run` returns it.
@@ -146,7 +147,8 @@ async fn rebalance(
     report.outcome()
 }
 
-/// The shell command that is equivalent to [`MOVES_START`].
+/// Formats the `keld cluster rebalance` command line that does the same as a request to the
+/// endpoint [`MOVES_START`].
 pub(crate) fn command(params: &Params, connection: Option<&str>) -> String {
     let mut words = vec!["keld cluster rebalance --execute".to_owned()];
     words.extend(params.flag(ADVISED).unwrap_or(false).then(|| "--advised".to_owned()));

@@ -44,7 +44,8 @@ const BYTES_MAX: usize = 64 << 20;
 /// A record search is lowered to idle CPU priority after it has scanned this many bytes.
 const SHORT_BYTES_MAX: u64 = 64 << 20;
 
-/// An export is lowered to idle CPU priority after this many chunks, each from at most one fetch.
+/// The number of chunks after which a record export drops to idle CPU priority. Each chunk holds
+/// the records of at most one fetch.
 const SHORT_CHUNKS_MAX: u64 = 64;
 
 /// The maximum number of server-sent events buffered for a slow browser.
@@ -61,7 +62,7 @@ pub(crate) struct RecordsRequest {
     query: RecordQuery,
     is_live: bool,
     export: Option<ExportFormat>,
-    /// The offsets to export, instead of all from the query's start position.
+    /// The offset ranges to export. If empty, the export starts at the query's start position.
     spans: Vec<OffsetSpan>,
     shown: String,
 }
@@ -214,7 +215,8 @@ impl RecordsRequest {
         Ok(())
     }
 
-    /// Sends the file of an export in chunks. Runs on threads dedicated to it.
+    /// Exports the matching records, and sends the file to the browser in chunks as server-sent
+    /// `events`. Runs on threads dedicated to this export.
     async fn export(
         self,
         format: ExportFormat,

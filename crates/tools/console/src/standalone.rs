@@ -54,7 +54,8 @@ pub struct StandaloneConfig {
     pub version: &'static str,
 }
 
-/// The console for clusters that it reaches as a client, with their profiles' credentials.
+/// The web console that `keld console` runs as a separate process. It connects to each cluster as
+/// an ordinary Kafka client, with the credentials in that cluster's connection profile.
 #[derive(Debug)]
 pub struct StandaloneConsole {
     clusters: Vec<Arc<Cluster>>,
@@ -72,7 +73,8 @@ struct SessionInfo<'a> {
     is_production: bool,
     is_read_only: bool,
     version: &'a str,
-    /// Always false: the browser asks for the password, so the pages show no login form.
+    /// Whether the web UI shows a login form. Always false here, because the browser itself prompts
+    /// for the HTTP Basic password.
     has_login: bool,
     user: Option<&'a str>,
     authenticated_by: Option<&'a str>,
@@ -81,7 +83,8 @@ struct SessionInfo<'a> {
 }
 
 impl StandaloneConsole {
-    /// Starts a thread for each cluster. It connects to a cluster only when a page asks for it.
+    /// Creates the standalone web console, with one thread for each configured cluster. It connects
+    /// to a cluster only when a web page first needs it.
     pub fn start(env: &Env, config: StandaloneConfig) -> Result<Arc<Self>, Failure> {
         let StandaloneConfig { clusters, users, allowed_hosts, is_read_only, version } = config;
         let clusters = clusters.into_iter().map(Cluster::start).collect::<Result<_, _>>()?;
@@ -95,7 +98,8 @@ impl StandaloneConsole {
         Router::new().fallback(serve).with_state(Arc::clone(self))
     }
 
-    /// Stops the rebalances that were started here, which removes their throttles.
+    /// Stops the partition rebalances that this console started, which removes their replication
+    /// throttles.
     pub async fn shut_down(&self) {
         for cluster in &self.clusters {
             cluster.runtime.rebalances.stop(&cluster.runtime.env).await;
@@ -138,7 +142,8 @@ impl StandaloneConsole {
         }
     }
 
-    /// Redirects to the only cluster, or to the list of all.
+    /// Redirects the browser to the console's start page: the page of the only cluster, or the list
+    /// of clusters if there are several.
     fn redirect_to_start(&self, prefix: &str) -> Response {
         let first = self.clusters.first().map_or("", |cluster| cluster.name());
         let page = if self.clusters.len() > 1 { "#/clusters" } else { "" };
@@ -236,7 +241,8 @@ async fn serve(State(console): State<Arc<StandaloneConsole>>, request: Request) 
     response
 }
 
-/// The location is relative, so it works behind any proxy prefix.
+/// Builds a 307 redirect to `location`. The location is relative, so that it works behind a reverse
+/// proxy with any path prefix.
 fn redirect(location: String) -> Response {
     (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, location)]).into_response()
 }

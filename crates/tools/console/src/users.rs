@@ -7,7 +7,7 @@ use keld_ops::text::shell_quote;
 use keld_ops::users::{self, PasswordPlan, PasswordRequest};
 use serde_json::{Map, Value, json};
 
-use crate::command_target::CommandTarget;
+use crate::cli_connection_option::CommandTarget;
 use crate::http_error::HttpError;
 
 /// The combinations of entity types that can have quotas.

@@ -19,7 +19,7 @@ pub struct Resources {
     pub groups: Vec<String>,
     /// The transactional IDs that the ACL command selects.
     pub transactional_ids: Vec<String>,
-    /// Whether the cluster resource is selected.
+    /// Whether the ACL command applies to the `CLUSTER` resource.
     pub cluster: bool,
     /// Whether a trailing `*` is an ordinary character of a resource name, instead of marking the
     /// name as a prefix.
@@ -105,8 +105,8 @@ pub struct AclReport {
     /// The resource name, with `*` appended to a prefix.
     pub name: String,
     host: String,
-    /// Whether `name` looks like a prefix but its `*` is an ordinary character. Kafka's tools can
-    /// create such an ACL. Omitted if false.
+    /// Whether a trailing `*` in `name` is an ordinary character, and does not mark a prefix.
+    /// Kafka's tools can create such an ACL. The field is omitted from JSON if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub literal: bool,
 }

@@ -12,8 +12,8 @@ use keld_env::Env;
 use keld_types::TopicName;
 use regex::Regex;
 
-use crate::client_login;
 use crate::command_error::Failure;
+use crate::jaas_config;
 use crate::librdkafka_properties;
 pub use crate::user_files::properties;
 
@@ -49,7 +49,7 @@ pub(crate) fn java_client_config(
         .with_hint("write the value itself, or name a provider in config.providers"));
     }
     let jvm_options = std::env::var("KAFKA_OPTS").unwrap_or_default();
-    let security = client_login::complete(properties, &jvm_options)?;
+    let security = jaas_config::complete(properties, &jvm_options)?;
     config.protection = ConnectionProtection::from_properties(&security)
         .map_err(|error| Failure::failed(error.to_string()))?;
     for (name, field) in [

@@ -87,7 +87,8 @@ pub struct WhyRequest {
 }
 
 impl WhyRequest {
-    /// The request timeout to use. It is short, so that a stalled node does not stall the diagnosis.
+    /// Returns the timeout for the requests that `keld why` sends to brokers. It is short, so that
+    /// a stalled node does not stall the diagnosis.
     pub fn timeout(&self) -> Duration {
         Duration::from_secs(self.sample_seconds.saturating_add(TIMEOUT_MARGIN_S).into())
     }

@@ -28,7 +28,7 @@ pub use self::reset_offsets::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
 };
 use crate::command_error::Failure;
-use crate::common_reports::Partial;
+use crate::command_results::Partial;
 
 /// A group member and its assignment.
 #[derive(Clone, Debug, Serialize)]

@@ -34,8 +34,8 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const LIMITS: RequestLimits =
     RequestLimits { timeout: Duration::from_secs(10), body_bytes_max: 64 << 20 };
 
-/// How long a server is skipped after it was unreachable. Without this, a page of records would
-/// wait for a timeout once per record.
+/// How long an unreachable Schema Registry server is skipped. Without this, decoding a page of
+/// records would wait for a timeout once per record.
 const OUTAGE_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The characters to percent-encode: all except the unreserved ones of RFC 3986.
@@ -50,9 +50,11 @@ pub fn is_property(name: &str) -> bool {
         || CREDENTIAL_SOURCES.iter().any(|(source, _)| *source == short)
 }
 
-/// The registry that `settings` name, if any. Blocks while reading certificates.
+/// Creates a client for the external Schema Registry at the `schema.registry.url` in `settings`, if
+/// that is set. Blocks while reading certificates.
 ///
-/// Invalid settings are reported by each request, so that they fail only what needs a schema.
+/// Invalid settings do not fail here. Each request to the registry reports them, so only operations
+/// that need a schema fail.
 pub fn from_properties(env: &Env, settings: &Properties) -> Option<Arc<dyn ExternalRegistry>> {
     let urls = settings.get(URL).filter(|urls| !urls.trim().is_empty())?;
     let servers = urls.split(',').map(|url| Server::new(env, url.trim(), settings));
@@ -65,11 +67,11 @@ struct HttpSchemaRegistry {
     servers: Result<Arc<[Server]>, RegistryCallError>,
 }
 
-/// One instance of the registry.
+/// One server of an external Schema Registry.
 #[derive(Debug)]
 struct Server {
     env: Env,
-    /// The URL without credentials and without a final slash.
+    /// The Schema Registry server's base URL, without credentials or a trailing slash.
     url: String,
     authorization: Option<HeaderValue>,
     http: HttpClient,

@@ -3,8 +3,8 @@
 
 use keld_config::Properties;
 
-use crate::client_login::KERBEROS_PROPERTIES;
 use crate::command_error::Failure;
+use crate::jaas_config::KERBEROS_PROPERTIES;
 use crate::user_files;
 
 /// The names of librdkafka properties, each with the Java client property that has the same

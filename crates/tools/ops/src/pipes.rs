@@ -2,9 +2,9 @@
 
 mod config_store;
 mod connector_forms;
-mod sample_test;
 mod status;
 pub mod tables;
+mod test_with_sample;
 mod transform_preview;
 mod validation;
 
@@ -19,7 +19,7 @@ use serde::Serialize;
 
 pub use self::config_store::{PipeRefusal, Pipes};
 pub use self::connector_forms::{ConnectorForm, connector_forms};
-pub use self::sample_test::{SampleTest, test_sample};
+pub use self::test_with_sample::{SampleTest, test_sample};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,
@@ -27,7 +27,7 @@ pub use self::status::{
 pub use self::transform_preview::{Trace, TraceOutcome, TraceStep, trace};
 pub use self::validation::{FieldError, NewPipe, keep_secrets, redact_pair, validate};
 use crate::command_error::Failure;
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::text::shell_quote;
 
 /// How long `create` waits for a new pipe (built-in connector) to start or fail.
@@ -132,8 +132,8 @@ pub async fn delete(admin: &Admin, name: &str) -> Result<Done, Failure> {
     Ok(Done::new(format!("pipe {name} is deleted; its topics are kept")))
 }
 
-/// Replaces the definitions of the event classes, by which pipes (built-in connectors) rank their
-/// events from most to least critical.
+/// Replaces the definitions of the event classes. Pipes (built-in connectors) assign each event to
+/// a class by its log level, and the class sets its durability, retention and priority.
 pub async fn set_classes(
     admin: &Admin,
     settings: BTreeMap<String, String>,
@@ -142,8 +142,8 @@ pub async fn set_classes(
     Ok(Done::new("the classes are updated"))
 }
 
-/// The name and settings of an event class, one of the criticality levels into which pipes
-/// (built-in connectors) sort their events.
+/// The name and settings of an event class. Pipes (built-in connectors) assign each event to a
+/// class by its log level, and the class sets its durability, retention and priority.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClassSummary {
     class: String,
@@ -163,8 +163,8 @@ enum ClassSetting {
     Text(String),
 }
 
-/// Lists the event classes, the criticality levels into which pipes (built-in connectors) sort
-/// their events.
+/// Lists the event classes. Pipes (built-in connectors) assign each event to a class by its log
+/// level, and the class sets its durability, retention and priority.
 pub async fn classes(admin: &Admin) -> Result<Vec<ClassSummary>, Failure> {
     let classes = Pipes::of(admin).state().await?.classes;
     let settings = classes.settings();

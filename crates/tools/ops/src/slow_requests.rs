@@ -18,7 +18,8 @@ pub struct SlowRequestReport {
     pub request: SlowRequest,
     /// The ID of the broker that handled the slow request.
     pub broker: i32,
-    /// The latency without the time that the client chose to wait. Requests are ranked by it.
+    /// The request's latency in milliseconds, without the time that the client chose to wait, as in
+    /// a fetch that waits for new records. Slow requests are ranked by this value.
     pub delay_ms: f64,
 }
 

@@ -5,7 +5,7 @@ use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
 use serde::Serialize;
 
 use crate::command_error::Failure;
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::hanging_transactions;
 use crate::kafka_messages::kafka_message;
 

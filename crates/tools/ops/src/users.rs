@@ -50,7 +50,8 @@ pub struct UserChange {
     pub notes: Vec<String>,
 }
 
-/// The user and the credentials that a new password is for.
+/// A request to set a user's SCRAM password. It names the user and the mechanisms, but does not
+/// hold the password.
 #[derive(Clone, Debug)]
 pub struct PasswordRequest {
     /// The user name.

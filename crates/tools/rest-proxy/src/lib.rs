@@ -8,10 +8,10 @@
 mod dry_run;
 mod embedded_format;
 mod error;
-mod identity;
 mod json;
 mod lookup;
 mod openapi;
+mod password_revocation;
 mod producer;
 mod proxy;
 mod request;
@@ -22,7 +22,7 @@ mod v2;
 mod v3;
 
 pub use error::RestError;
-pub use identity::is_revoked;
 pub use openapi::openapi;
+pub use password_revocation::is_revoked;
 pub use proxy::{Caller, RestProxy};
 pub use routes::{OPENAPI_PATH, Route, is_path, route_table};

@@ -11,7 +11,7 @@ use keld_http::access::Identity;
 
 use crate::dry_run::is_validate_only;
 use crate::error::{RestError, Result};
-use crate::identity::require_unrevoked;
+use crate::password_revocation::require_unrevoked;
 use crate::request::Request;
 use crate::routes::Route;
 use crate::schemas::SchemaCaches;

@@ -285,7 +285,7 @@ pub fn route_table() -> Vec<access::Route> {
     operations.chain([access::Route::new("GET", OPENAPI_PATH, Rule::Public, ())]).collect()
 }
 
-/// Whether the path belongs to the REST proxy.
+/// Whether the REST proxy serves the URL path `path`.
 pub fn is_path(path: &str) -> bool {
     let first = path.trim_start_matches('/').split('/').next();
     matches!(first, Some("brokers" | "topics" | "consumers" | "v3" | "openapi.json"))

@@ -102,8 +102,8 @@ pub fn print_list<T: serde::Serialize>(
     rows.print(terminal, form);
 }
 
-/// Prints `text` after `first` with a hanging indent, wrapped at `columns`. `None` disables
-/// wrapping.
+/// Formats `text` after the label `first`, with a hanging indent. Lines are wrapped at the width
+/// `columns`, or not at all if it is `None`.
 pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
     let indent = first.chars().count() + 1;
     let width = columns.map_or(usize::MAX, |columns| columns.saturating_sub(indent).max(WIDTH_MIN));

@@ -81,8 +81,9 @@ impl ClientListener {
         Self::new(config, listener, bound)
     }
 
-    /// The listeners on which a password is tried: `first`, then the other client listeners that
-    /// accept passwords. Each may have its own mechanisms and PLAIN users.
+    /// Returns the Kafka listeners on which the console tries a user's password: `first`, then the
+    /// other client listeners that accept passwords. Each may have its own SASL mechanisms and
+    /// PLAIN users.
     pub(super) fn for_passwords(
         first: &Self,
         config: &NodeConfig,

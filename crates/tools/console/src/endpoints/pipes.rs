@@ -15,7 +15,9 @@ const CONFIG: Param =
 const CREATE: &[Param] = &[positional("pipe"), CONFIG, flag("replace", "--replace")];
 const TEST: &[Param] = &[positional("pipe"), CONFIG, redacted("sample", |_| "< SAMPLE".to_owned())];
 
-/// The permission to store a pipe. A validation or test stores nothing, so no broker would check it.
+/// The permission required to create a pipe (built-in connector). The console checks it itself
+/// before it validates or tests a pipe, because those write nothing and so no broker would check
+/// it.
 const MAY_CREATE: Rule = Rule::Topic(AclOperation::Write, pipes::TOPIC);
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[

@@ -13,7 +13,7 @@ use super::authentication::SESSION_ENDED;
 use super::{Console, login};
 use crate::api_routes::{self, CallHandler, Handler};
 use crate::caller::{Caller, has_dry_run, read_params};
-use crate::command_target::CommandTarget;
+use crate::cli_connection_option::CommandTarget;
 use crate::http_error::HttpError;
 
 /// The timeout for the web console's read-only requests to brokers. It is short so that a dead

@@ -20,7 +20,8 @@ use crate::http_error::HttpError;
 use crate::runtime::SESSION_CHECK_INTERVAL;
 use crate::sessions::{Session, cookie, require_token, secret};
 
-/// The message for a session that has expired, was logged out, or lost its password.
+/// The error message for a session that has expired or was logged out, or whose password is no
+/// longer valid.
 pub(super) const SESSION_ENDED: &str = "the session has ended: log in again";
 
 impl Console {
@@ -31,7 +32,8 @@ impl Console {
         format!("keld_{}_{}", id.collect::<String>(), self.node)
     }
 
-    /// The request's session cookie. A console without a login ignores cookies.
+    /// Returns the request's session cookie. Always `None` if the console does not require users to
+    /// log in.
     pub(super) fn session_cookie<'a>(&self, head: &'a Parts) -> Option<&'a str> {
         let has_login = self.broker_access().is_ok_and(|access| access.has_login());
         cookie(&head.headers, &self.cookie_name()).filter(|_| has_login)

@@ -15,7 +15,8 @@ use super::Console;
 use crate::caller::BODY_BYTES_MAX;
 use crate::http_error::HttpError;
 
-/// The last event of a stream whose credentials are no longer valid.
+/// The final server-sent event of a record stream, sent when the HTTP client's credentials are no
+/// longer valid.
 const STREAM_ENDED: &str = "event: error\n\
     data: {\"message\":\"the credentials are no longer valid: authenticate again\"}\n\n";
 

@@ -52,7 +52,8 @@ impl OidcError {
         }
     }
 
-    /// The next step for the user or the administrator.
+    /// Returns a hint that tells the user or the administrator how to fix this single sign-on
+    /// error.
     pub(crate) fn hint(&self) -> &'static str {
         match self {
             Self::Unavailable { .. } => {

@@ -22,7 +22,7 @@ pub(super) enum Exchange<'a> {
     Refresh { previous: &'a IdToken },
 }
 
-/// The claims that an ID token has beyond those of any JWT.
+/// The OpenID Connect claims of an ID token that generic JWT validation does not check.
 #[derive(Deserialize)]
 struct Claims {
     sub: String,

@@ -21,9 +21,9 @@ use super::error::OidcError;
 const LIMITS: RequestLimits =
     RequestLimits { timeout: Duration::from_secs(10), body_bytes_max: 1 << 20 };
 
-/// How long the result of discovery, or its failure, is reused. Unauthenticated callers can start
-/// logins, and must not be able to multiply requests to the provider. It is short, so that a user
-/// is not sent to a provider that has gone down.
+/// How long the result of OpenID Connect discovery, or its failure, is cached. Without the cache,
+/// unauthenticated callers could flood the identity provider by starting logins. The time is short,
+/// so that a user is not sent to a provider that has gone down.
 const DISCOVERY_CACHE_TIME: Duration = Duration::from_secs(1);
 
 const DISCOVERY: &str = "discovery document";

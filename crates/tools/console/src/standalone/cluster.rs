@@ -15,7 +15,7 @@ use keld_ops::{http_schema_registry, librdkafka_properties};
 use serde::Serialize;
 
 use crate::broker_access::API_TIMEOUT;
-use crate::command_target::CommandTarget;
+use crate::cli_connection_option::CommandTarget;
 use crate::http_error::HttpError;
 use crate::runtime::ConsoleRuntime;
 
@@ -74,7 +74,9 @@ pub struct ClusterDefinition {
     /// Whether this is a production cluster, on which the user must confirm a destructive action by
     /// typing a name.
     pub is_production: bool,
-    /// `None` if the profile is invalid. The cause may quote the profile, so no page shows it.
+    /// The settings for connecting to the cluster, or `None` if its connection profile is invalid.
+    /// The web UI never shows why it is invalid, because the error may quote the profile's
+    /// contents.
     pub connection: Option<ClusterConnection>,
 }
 
@@ -83,14 +85,15 @@ pub struct ClusterDefinition {
 pub(super) struct ClusterFacts {
     cluster_id: Option<String>,
     brokers: usize,
-    /// `None` if the ACLs deny the request that tells Keld from Apache Kafka.
+    /// Whether the cluster runs Keld, as opposed to Apache Kafka. `None` if the ACLs deny the
+    /// request that determines this.
     pub(super) is_keld: Option<bool>,
     /// The bootstrap address that responded first.
     #[serde(skip)]
     address: Address,
 }
 
-/// A row of `api/clusters`.
+/// One cluster's name, address and reachability, as the endpoint `api/clusters` lists it.
 #[derive(Serialize)]
 pub(super) struct ClusterSummary<'a> {
     name: &'a str,
@@ -115,7 +118,7 @@ pub(super) struct Cluster {
     definition: ClusterDefinition,
     pub(super) target: CommandTarget,
     pub(super) runtime: ConsoleRuntime,
-    /// The latest probe, with the time at which it ended.
+    /// The result of the latest attempt to connect to the cluster, with the time at which it ended.
     latest: Mutex<Option<(Monotonic, ProbeResult)>>,
     /// Held during a probe, so that concurrent requests share one.
     probing: tokio::sync::Mutex<()>,
@@ -193,7 +196,9 @@ impl Cluster {
         }
     }
 
-    /// Completes if the cluster turns out to be unreachable while a request is slow.
+    /// Returns an error if the cluster is unreachable, and otherwise never completes. It checks
+    /// only after `SLOW_REQUEST` has passed. Race it against a request, so that the request fails
+    /// early during an outage.
     pub(super) async fn outage(&self) -> HttpError {
         let clock = &self.runtime.env.clock;
         clock.sleep_until(clock.monotonic() + SLOW_REQUEST).await;

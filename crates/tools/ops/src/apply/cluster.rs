@@ -34,7 +34,7 @@ pub(super) struct TargetCluster {
     /// schemas.
     pub(super) registry: Option<SchemaRegistry>,
     /// The client that manages the cluster's pipes (built-in connectors). Present only if the
-    /// directory given to `keld apply` declares pipes or event classes.
+    /// directory given to `keld apply` declares pipes or has a `classes.properties` file.
     pub(super) pipes: Option<Pipes>,
 }
 

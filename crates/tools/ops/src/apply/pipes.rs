@@ -1,4 +1,5 @@
-//! Pipes and classes as files.
+//! Reconciles the pipes (built-in connectors) declared for `keld apply`. Each pipe has one file.
+//! `classes.properties` groups events by log level, and sets each group's durability and priority.
 //!
 //! ```text
 //! pipes/web.properties     source=http
@@ -14,11 +15,12 @@ use crate::command_error::Failure;
 
 type Settings = BTreeMap<String, String>;
 
-/// A change that `keld apply` makes to a pipe (a built-in connector), or to the classes that rank
-/// the pipes' events by criticality.
+/// A change that `keld apply` makes to a pipe (a built-in connector), or to the `classes` settings
+/// that give the pipes' events their durability and priority by log level.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PipeChange {
-    /// The name of the changed pipe or event classes, as shown in the plan.
+    /// The name under which `keld apply` shows the changed object: a pipe (built-in connector), or
+    /// the `classes` settings that all pipes share.
     pub(super) what: String,
     pub(super) verb: &'static str,
     /// The changed settings, with secrets hidden.
@@ -36,8 +38,9 @@ pub(super) struct Differences {
     pub(super) others: Vec<String>,
 }
 
-/// Compares the pipes (built-in connectors) and event classes that are declared for `keld apply`
-/// with those of the cluster.
+/// Compares the pipes (built-in connectors) declared for `keld apply` with those of the cluster.
+/// Also compares `classes`, the settings that give a pipe's events their durability and priority by
+/// log level.
 pub(super) fn differences(
     pipes: Option<&BTreeMap<String, Settings>>,
     classes: Option<&Settings>,

@@ -43,8 +43,8 @@ pub(super) struct ClusterState {
     pub(super) user_quotas: BTreeMap<String, Quotas>,
     /// Quotas by client ID.
     pub(super) client_quotas: BTreeMap<String, Quotas>,
-    /// How the cluster's pipes (built-in connectors) and event classes differ from those declared
-    /// in the files for `keld apply`.
+    /// How the cluster's pipes (built-in connectors) and their shared `classes` settings differ
+    /// from those declared in the files for `keld apply`.
     pub(super) pipes: Differences,
     /// The principals in the brokers' `super.users`, such as `User:admin`. `keld apply --prune`
     /// never deletes them.

@@ -46,7 +46,8 @@ pub(super) fn joined(batches: &[RecordBatch], bytes_max: usize) -> Vec<RecordBat
     joined
 }
 
-/// The number of leading batches that can be merged.
+/// Returns how many record batches at the start of `batches` can be merged into one batch of at
+/// most `bytes_max` bytes.
 fn run_length(batches: &[RecordBatch], bytes_max: usize) -> usize {
     let (mut next, mut bytes) = (None, 0);
     let follows = |header: &&BatchHeader| {

@@ -1,4 +1,5 @@
-//! The marks that keep self-balancing from undoing a drain. They are the cluster-wide options
+//! Marks brokers as drained (to hold no replicas) or demoted (to lead no partitions), so that
+//! self-balancing does not move load back to them. They are listed in the cluster-wide options
 //! `keld.balancer.drained.brokers` and `keld.balancer.demoted.brokers`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use keld_config::BalancerConfig;
 use keld_types::BrokerId;
 
 use crate::command_error::Failure;
-use crate::common_reports::Done;
+use crate::command_results::Done;
 
 /// The brokers that are marked as drained or demoted in the cluster's configuration, so that
 /// self-balancing does not move load back to them.
@@ -57,7 +58,8 @@ impl BrokerMarks {
     }
 }
 
-/// Adds `brokers` to the list in `option`. It does nothing on a cluster without self-balancing.
+/// Adds `brokers` to the cluster-wide config `option`, which lists the drained or the demoted
+/// brokers. Does nothing on a cluster without self-balancing.
 pub(super) async fn mark(
     admin: &Admin,
     option: &str,

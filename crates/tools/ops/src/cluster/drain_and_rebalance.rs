@@ -76,7 +76,8 @@ pub struct ReassignmentPlan {
     /// The drained brokers that the plan puts back to use. Executing it removes them from the
     /// cluster's lists of drained and demoted brokers.
     refilled: BTreeSet<BrokerId>,
-    /// The explanations of the moves that self-balancing planned.
+    /// If this plan was taken from the self-balancer, the balancer's explanation of each
+    /// partition's move.
     advice: BTreeMap<TopicPartition, PlannedChange>,
 }
 
@@ -120,8 +121,8 @@ impl ReassignmentPlan {
         Ok(plan)
     }
 
-    /// Takes the plan that self-balancing advises. Moves whose partitions have changed since it was
-    /// made are left out.
+    /// Builds a reassignment plan from the moves that the self-balancer currently proposes. A move
+    /// is left out if its partition has changed since the balancer planned it.
     pub async fn advised(admin: &Admin, throttle: Option<NonZeroU64>) -> Result<Self, Failure> {
         let status = requests::status(admin).await?;
         let has_none = match status.state {

@@ -12,11 +12,11 @@ mod finding;
 mod lag;
 mod links;
 mod pipes;
+mod pipes_and_lag;
 mod quorum;
 mod registry;
 mod snapshot_checks;
 mod tiering;
-mod workloads;
 
 #[cfg(test)]
 mod tests;
@@ -95,7 +95,7 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     let mut report = report(&symptoms);
     let snapshot = &symptoms.snapshot;
     let (findings, (of_workloads, lag)) =
-        join(active_checks::check(admin, snapshot), workloads::check(admin, snapshot).boxed())
+        join(active_checks::check(admin, snapshot), pipes_and_lag::check(admin, snapshot).boxed())
             .await;
     report.add(findings);
     report.add(of_workloads);
@@ -104,7 +104,8 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
 }
 
 impl HealthReport {
-    /// Adds findings in order of severity, and updates the verdict.
+    /// Adds `findings` to the report, sorted by severity, and updates `healthy` and
+    /// `needs_attention`.
     fn add(&mut self, findings: Vec<Finding>) {
         for problem in findings.iter().filter(|finding| finding.is_problem()) {
             self.healthy &= !problem.area.decides_health();

@@ -4,12 +4,12 @@
 //! preserves rack diversity where possible. Only `resize` changes a replication factor.
 
 mod balance;
-mod draft;
 mod load_gauge;
 mod reason;
 mod repair;
 mod resize;
-mod transfers;
+mod transfer_strategies;
+mod working_layout;
 
 #[cfg(test)]
 mod goal_tests;
@@ -46,7 +46,7 @@ pub(super) struct Assignment {
     pub(super) traffic: u64,
 }
 
-/// The volumes of a broker's usable log directories, in bytes.
+/// The total and the free disk space of a broker's usable log directories, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Space {
     pub(super) total: u64,
@@ -54,7 +54,8 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// Adds up the directories that take replicas. `None` if a broker does not report their size.
+    /// Sums the total and the free disk space of a broker's log directories, except failed and
+    /// cordoned ones. Returns `None` if the broker does not report their sizes.
     pub(super) fn of(directories: &[DescribeLogDirsResult]) -> Option<Self> {
         let mut space = Self { total: 0, usable: 0 };
         for directory in directories.iter().filter(|it| snapshot::takes_replicas(it)) {
@@ -64,7 +65,8 @@ impl Space {
         Some(space)
     }
 
-    /// The bytes that a plan may copy to the broker.
+    /// Returns how many bytes a rebalance plan may copy to the broker: its free disk space minus a
+    /// reserve.
     pub(super) fn room(self) -> u64 {
         self.usable.saturating_sub((self.total / 10).min(RESERVE_MAX))
     }
@@ -122,7 +124,7 @@ pub(super) struct Layout {
     pub(super) racks: BTreeMap<BrokerId, Option<String>>,
     /// Brokers that are eligible for new replicas.
     pub(super) eligible: BTreeSet<BrokerId>,
-    /// The volumes of the brokers that report them.
+    /// The total and free disk space of each broker that reports it.
     pub(super) space: BTreeMap<BrokerId, Space>,
     pub(super) partitions: BTreeMap<TopicPartition, Assignment>,
 }
@@ -135,7 +137,8 @@ pub(super) struct Move {
     pub(super) to: Vec<BrokerId>,
     /// The size of one replica of the moved partition, in bytes.
     pub(super) bytes: u64,
-    /// One reason for each step of the plan that changed the partition.
+    /// The reasons for this partition move, one for each change that the planner made to the
+    /// partition.
     pub(super) reasons: Vec<Reason>,
 }
 

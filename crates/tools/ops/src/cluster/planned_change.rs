@@ -1,4 +1,4 @@
-//! One move of a plan, as reports show it.
+//! The description of one planned partition reassignment, for reports.
 
 use keld_types::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,8 @@ pub struct PlannedChange {
     pub to: Vec<i32>,
     /// The number of bytes that reassigning this partition copies between brokers.
     pub bytes: u64,
-    /// The most important goal that the reassignment serves.
+    /// The most important reason for the reassignment, such as draining a broker or evening out
+    /// disk use.
     pub goal: Goal,
     /// The explanation of the reassignment.
     pub reason: String,

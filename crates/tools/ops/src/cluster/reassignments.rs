@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::snapshot::sizes;
 use crate::command_error::Failure;
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::kafka_messages::kafka_message;
 use crate::replication_throttle;
 use crate::text::plural;

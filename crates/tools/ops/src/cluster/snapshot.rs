@@ -98,7 +98,8 @@ impl ClusterSnapshot {
         self.responsive_brokers().len() == self.brokers.values().filter(|it| !it.is_fenced).count()
     }
 
-    /// Whether some groups have no coordinator, because a partition of their topic has no leader.
+    /// Whether some consumer groups have no coordinator, because a partition of
+    /// `__consumer_offsets` has no leader.
     pub(super) fn has_offline_groups(&self) -> bool {
         let topic = self.topics.get(&TopicName::new("__consumer_offsets"));
         topic.is_some_and(|topic| topic.partitions.iter().any(|it| it.leader.is_none()))

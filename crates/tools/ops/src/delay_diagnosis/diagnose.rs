@@ -159,7 +159,8 @@ pub(super) fn quotas(samples: &Samples, history: &Histories) -> Vec<Cause> {
     causes
 }
 
-/// The quotas that are used up, each once, although every broker reports it.
+/// Iterates over the exhausted quotas. Every broker reports the same quota, so duplicates are
+/// removed.
 fn exhausted(samples: &Samples) -> impl Iterator<Item = &QuotaProfile> {
     let mut seen = BTreeSet::new();
     let exhausted = samples.quotas.iter().filter(|quota| quota.percent >= QUOTA_PERCENT_MIN);

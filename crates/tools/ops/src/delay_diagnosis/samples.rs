@@ -27,7 +27,8 @@ pub(super) struct Samples {
     pub(super) partitions: Vec<(i32, PartitionProfile)>,
     pub(super) clients: Vec<ClientProfile>,
     pub(super) quotas: Vec<QuotaProfile>,
-    /// The duration of an fsync round on each broker's slowest disk, in microseconds.
+    /// The time that one round of fsync calls takes on each broker's slowest disk, in microseconds,
+    /// by broker ID.
     pub(super) disks: BTreeMap<i32, u64>,
 }
 

@@ -15,7 +15,8 @@ use keld_types::{BrokerId, ErrorCode, GroupId, IsolationLevel};
 use super::lag_sampling::{CONCURRENT_GROUPS_MAX, GroupSample, Unread};
 use crate::command_error::Failure;
 
-/// The maximum number of groups that are measured through the Kafka protocol.
+/// The maximum number of groups whose lag is measured one by one with standard Kafka requests. That
+/// fallback is used if the coordinators do not report lag themselves.
 const SAMPLED_GROUPS_MAX: usize = 100;
 
 /// The time limit for measuring groups one by one through the Kafka protocol. The lag of groups not

@@ -102,7 +102,7 @@ struct Symptoms {
 }
 
 impl Symptoms {
-    /// The time between the two samples.
+    /// Returns the time in milliseconds between the two samples of the group's offsets.
     fn watched_ms(&self) -> i64 {
         i64::try_from(self.now.at.saturating_sub(self.before.at).as_millis()).unwrap_or(i64::MAX)
     }

@@ -53,8 +53,9 @@ fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, Failur
     }
 }
 
-/// Whether `group` consumes `partition`, which is assigned to one of its members. The group of a
-/// source pipe does not: it elects the pipe's node by the assignment of `__keld_pipes`.
+/// Whether `group` really consumes `partition`, which is assigned to one of its members. This is
+/// false only for the group of a pipe (built-in connector) and a partition of `__keld_pipes`. That
+/// assignment only elects the node that runs a source pipe.
 pub(crate) fn is_consumed(group: &GroupId, partition: &TopicPartition) -> bool {
     partition.topic.as_str() != keld_pipes::TOPIC || pipe_of(group.as_str()).is_none()
 }

@@ -81,7 +81,7 @@ impl PartitionOffsets {
         }
     }
 
-    /// The lag in offsets.
+    /// Returns the group's lag in this partition, in offsets.
     pub(super) fn lag(&self, isolation: IsolationLevel) -> Option<i64> {
         let (end, next) = self.end(isolation).zip(self.next())?;
         let lag = end.saturating_sub(next).max(0);
@@ -138,7 +138,8 @@ impl GroupSample {
         lags.fold(0, i64::saturating_add)
     }
 
-    /// The total lag in offsets, or `None` if the group has no partition or a part is unknown.
+    /// Returns the group's total lag in offsets. `None` if the group has no partitions, or the lag
+    /// of any of them is unknown.
     pub(super) fn known_lag(&self, isolation: IsolationLevel) -> Option<i64> {
         let is_known = self.partitions.values().all(|offsets| offsets.lag(isolation).is_some());
         (is_known && !self.partitions.is_empty()).then(|| self.lag(isolation))

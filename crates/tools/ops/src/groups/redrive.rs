@@ -200,10 +200,11 @@ impl Redrive<'_> {
         Ok(member)
     }
 
-    /// Republishes the dead-letter records of the partitions assigned to the group consumer
-    /// `member`. That consumer reads no records: it only holds the assignment and commits offsets.
-    /// A rebalance waits for its next poll, so partitions are reassigned only between batches.
-    /// Returns `false` if the broker refuses the session timeout.
+    /// Republishes the dead-letter records of the partitions assigned to the consumer `member`.
+    /// Returns `false` if the broker rejects that consumer's session timeout.
+    ///
+    /// `member` reads no records: it only holds the assignment and commits offsets. A group
+    /// rebalance waits for its next poll, so partitions are reassigned only between batches.
     async fn drain_as(&mut self, member: &mut Consumer, ends: &Ends) -> Result<bool, Failure> {
         loop {
             let assigned = member.assignment();
@@ -327,7 +328,8 @@ pub(super) fn progress_group(group: &str) -> GroupId {
     GroupId::new(format!("{group}.redrive"))
 }
 
-/// Whether `group` is named like the result of [`progress_group`].
+/// Whether `group` is named like a consumer group that tracks which dead-letter records have been
+/// republished. See [`progress_group`].
 pub(crate) fn is_progress_group(group: &str) -> bool {
     group.ends_with(".redrive")
 }

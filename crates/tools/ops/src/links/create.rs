@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::query::{self, all_brokers};
 use crate::arguments::{admin, java_client_config};
-use crate::client_login::{self, KERBEROS_PROPERTIES};
 use crate::command_error::Failure;
+use crate::jaas_config::{self, KERBEROS_PROPERTIES};
 
 /// How long creating a cluster link waits for its first mirror topics to appear.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -170,7 +170,7 @@ async fn wait_for_mirrors(
 fn source_settings(env: &Env, create: &NewLink) -> Result<Properties, Failure> {
     let mut settings = Properties::new();
     // The JAAS file of `KAFKA_OPTS` holds the user's own credentials, which a link must not store.
-    let mut given = client_login::complete(&create.source_properties, "")?;
+    let mut given = jaas_config::complete(&create.source_properties, "")?;
     for name in KERBEROS_PROPERTIES {
         given.remove(name);
     }

@@ -11,7 +11,7 @@ use keld_types::TopicName;
 use super::pause_resume_delete::alter;
 use super::query;
 use crate::command_error::Failure;
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::text::shell_quote;
 
 /// How long a broker may take to compare a local topic with the source cluster's. Longer than the

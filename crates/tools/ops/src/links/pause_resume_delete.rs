@@ -7,7 +7,7 @@ use keld_config::link_option;
 
 use super::query::{self, all_brokers};
 use crate::command_error::{Failure, Outcome};
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::kafka_messages::kafka_message;
 use crate::text::shell_quote;
 

@@ -101,7 +101,8 @@ impl SourceSecurity {
     }
 }
 
-/// Like [`create`], with `security` in place of the link's `source_properties`.
+/// Creates a cluster link for a user on another machine. Unlike [`create`], it takes the source
+/// cluster's TLS and SASL settings from `security`, and ignores the link's `source_properties`.
 pub async fn create_for_remote_user(
     admin: &Admin,
     link: NewLink,

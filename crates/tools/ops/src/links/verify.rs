@@ -325,7 +325,8 @@ async fn compare(
 
 type Records = BTreeMap<Offset, Record>;
 
-/// Reads the mirror and its source until their batches end at the same offset again.
+/// Reads records from a mirror partition and from its source partition, whose batch boundaries
+/// differ, until a batch ends at the same offset in both.
 async fn read_until_aligned(sides: &mut [Side; 2]) -> Result<[Records; 2], Interruption> {
     let mut records = [Records::new(), Records::new()];
     let mut ends = [Offset::ZERO; 2];

@@ -74,7 +74,8 @@ const SHARED_SETTINGS: [Setting; 4] = [
     text(OWNER_SETTING, Some(""), "the principal whose permissions the pipe has; if empty, yours"),
 ];
 
-/// Lists the sources, then the sinks.
+/// Returns a description of the settings of every connector type, for generating forms. Source
+/// connectors come first, then sinks.
 pub fn connector_forms() -> Vec<ConnectorForm> {
     let sources = KINDS.sources.iter().map(|kind| form("source", kind));
     sources.chain(KINDS.sinks.iter().map(|kind| form("sink", kind))).collect()

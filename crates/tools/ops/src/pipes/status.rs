@@ -79,8 +79,7 @@ fn endpoints(pipe: &Pipe) -> (String, String) {
     }
 }
 
-/// The state of a pipe (built-in connector) and its event counts, summed over all nodes and event
-/// classes.
+/// The state of a pipe (built-in connector) and its total event counts over all nodes.
 #[derive(Clone, Debug, Serialize)]
 pub struct PipeSummary {
     pipe: String,
@@ -110,8 +109,8 @@ pub async fn list(admin: &Admin) -> Result<Vec<PipeSummary>, Failure> {
     Ok(summaries.collect())
 }
 
-/// The number of events that one pipe (built-in connector) has handled on one node, for one
-/// criticality class.
+/// The event counts of one pipe (built-in connector) on one node, for one event class. An event
+/// class groups events by log level, such as all errors.
 #[derive(Clone, Debug, Serialize)]
 pub struct ClassCounts {
     pipe: String,
@@ -124,8 +123,8 @@ pub struct ClassCounts {
     errors: u64,
 }
 
-/// Returns the event counts of all pipes (built-in connectors), by pipe, node and criticality
-/// class.
+/// Returns the event counts of all pipes (built-in connectors), by pipe, node and event class. An
+/// event class groups events by log level, such as all errors.
 pub fn counts(state: &State) -> Vec<ClassCounts> {
     let counts = state.statuses.iter().flat_map(|((pipe, node), status)| {
         status.counts.iter().map(|(class, counts)| ClassCounts {
@@ -181,7 +180,7 @@ pub struct PipeDetails {
     pub errors_topic: String,
     /// The status of the pipe (built-in connector) on each node.
     pub nodes: Vec<NodeStatus>,
-    /// The pipe's event counts, by node and event class.
+    /// The pipe's event counts, by node and by event class (a group of log levels).
     pub counts: Vec<ClassCounts>,
     /// Descriptions of where the pipe (built-in connector) reads from and where it writes to.
     #[serde(skip)]

@@ -12,8 +12,9 @@ use serde_json::Value;
 pub struct Trace {
     /// The input, followed by the output of each transform.
     pub steps: Vec<TraceStep>,
-    /// Where the pipe would write the record: its `topic` and event `class`, or its `sink`, along
-    /// with its `key`. Empty if a transform dropped the record.
+    /// Where the pipe would write the record. The entries are the record's `key`, and either
+    /// `topic` and `class` (the priority class of the event) or `sink`. Empty if a transform
+    /// dropped the record.
     #[serde(flatten)]
     pub destination: BTreeMap<&'static str, String>,
     /// The outcome of passing the record through the pipe's transforms.
@@ -21,17 +22,18 @@ pub struct Trace {
     pub outcome: TraceOutcome,
 }
 
-/// The end of a record's way through a pipe's transforms.
+/// What happens to a record after it has passed through the transforms of a pipe (built-in
+/// connector).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TraceOutcome {
     /// The pipe would write the record to its destination.
     Written,
-    /// A `filter` dropped the record.
+    /// A `filter` transform of the pipe dropped the record.
     Dropped,
     /// The record would go to the dead-letter topic.
     DeadLetter,
-    /// The record grew too large to be traced further.
+    /// The pipe's transforms made the record too large for the preview to continue.
     TooLarge,
 }
 

@@ -12,7 +12,7 @@ use crate::command_error::Failure;
 
 type Settings = BTreeMap<String, String>;
 
-/// The field under which an error in the pipe's name is reported.
+/// The form field to which a validation error in a pipe's name is attributed.
 const NAME: &str = "pipe";
 
 /// The maximum number of errors in one report. Finding each takes a parse of all settings.

@@ -68,18 +68,19 @@ impl Column {
     }
 }
 
-/// The content of one column in one record.
+/// The value of one column, such as a JSON field or a header, for one record.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Cell<'a> {
     /// The record has no such field or header.
     Missing,
-    /// A JSON field. Its numbers have all their digits.
+    /// The value of a JSON field of the record. Numbers keep their full precision.
     Json(&'a Value),
     /// The raw bytes of the record's whole value or of a header. `None` if it is null.
     Bytes(Option<&'a Bytes>),
 }
 
-/// The cells of a record. Its key and value are each parsed once, when a column needs them.
+/// Extracts column values, such as JSON fields and headers, from one record for a table row. The
+/// key and the value are each parsed at most once, when a column needs them.
 #[derive(Debug)]
 pub(super) struct Cells<'a> {
     record: &'a ConsumerRecord,

@@ -17,8 +17,8 @@ use super::query::RecordQuery;
 use crate::command_error::Failure;
 use crate::search::ScannedFetch;
 
-/// The size in bytes at which a chunk is complete. It bounds the memory of records that grow when
-/// they are decoded.
+/// The size in bytes at which a chunk of an export file is complete. It bounds memory use even if
+/// records grow when they are decoded.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The first and the last offset to export from a partition, written `PARTITION:FIRST-LAST`.
@@ -66,13 +66,15 @@ pub struct ExportChunk {
 pub struct ExportSummary {
     /// The number of records in the file.
     pub records: u64,
-    /// The records that start with a schema ID but could not be decoded. They are exported as stored.
+    /// The number of records that start with a schema ID but could not be decoded. They are
+    /// exported as stored.
     pub undecoded: u64,
-    /// The records whose value is not JSON, so that the columns of its fields are empty.
+    /// The number of exported records whose value is not JSON. Their columns for fields of the
+    /// value are empty.
     pub not_json: u64,
 }
 
-/// The scan of one partition.
+/// The progress of exporting one partition's records.
 struct PartitionExport {
     name: TopicPartition,
     left: Range<i64>,
@@ -84,7 +86,8 @@ pub struct Export {
     source: Source,
     format: ExportFormat,
     columns: Vec<Column>,
-    /// The partitions that are not started yet, the next one last.
+    /// The partitions still to export, with their offset ranges. They are taken from the end of the
+    /// list.
     waiting: Vec<(TopicPartition, Range<i64>)>,
     current: Option<PartitionExport>,
     fetched: std::vec::IntoIter<ConsumerRecord>,
@@ -94,8 +97,9 @@ pub struct Export {
 }
 
 impl Export {
-    /// Starts an export of the records that match `query`, whatever its `count` and `bytes_max`.
-    /// `spans`, if any, replace the query's start position.
+    /// Starts an export of all records that match `query`. The query's limits `count` and
+    /// `bytes_max` are ignored. If `spans` is not empty, those offset ranges are exported instead
+    /// of reading from the query's start position.
     pub async fn open(
         client: &Client,
         query: &RecordQuery,
@@ -172,7 +176,8 @@ impl Export {
         ExportChunk { text, records: self.summary.records, left, all: self.all }
     }
 
-    /// Reads the next fetch response into `fetched`. Returns false after the last partition.
+    /// Reads the export's next fetch response into `fetched`. Returns `false` once all partitions
+    /// have been read.
     async fn fetch(&mut self) -> Result<bool, Failure> {
         let mut current = match self.current.take().filter(|it| !it.left.is_empty()) {
             Some(current) => current,

@@ -52,7 +52,8 @@ impl FromStr for ExportFormat {
 }
 
 impl ExportFormat {
-    /// The text before the first record.
+    /// Returns the text that precedes the first record in an export file: the header row for CSV,
+    /// and nothing for JSON Lines.
     pub(super) fn header(self, columns: &[Column]) -> String {
         if self == Self::JsonLines {
             return String::new();
@@ -113,7 +114,8 @@ fn csv_row(record: &ConsumerRecord, cells: &Cells, columns: &[Column]) -> String
     row.join(",")
 }
 
-/// RFC 3339 in UTC. A timestamp beyond the year 9999 stays a number, and -1 means that there is none.
+/// Formats a record timestamp for a CSV cell, as RFC 3339 in UTC. A timestamp beyond the year 9999
+/// stays a number, and -1 (no timestamp) gives an empty cell.
 fn timestamp_cell(ms: i64) -> String {
     match jiff::Timestamp::from_millisecond(ms) {
         _ if ms == -1 => String::new(),

@@ -51,7 +51,7 @@ struct PartitionScan {
     name: TopicPartition,
     /// The partition's offsets that the record search has not scanned yet.
     left: Range<i64>,
-    /// The number of offsets to scan in the partition's next step.
+    /// The number of offsets that the next scan of this partition covers.
     length: i64,
     /// The partition's records that match the search but have not been returned to the caller yet,
     /// in offset order.
@@ -296,7 +296,8 @@ impl Records {
         }))
     }
 
-    /// Reads the whole page, and decodes its records with their schemas.
+    /// Reads one whole page of the query's results, and decodes the records with their Schema
+    /// Registry schemas.
     pub(crate) async fn decoded_page(mut self) -> Result<Vec<ConsumerRecord>, Failure> {
         let mut page = Vec::new();
         while let Some(found) = self.advance().await? {
@@ -307,12 +308,14 @@ impl Records {
         Ok(page)
     }
 
-    /// The query's filters and connections, and the offsets of each partition that are left to scan.
+    /// Splits this record query into the filters and broker connections that its scans share, and
+    /// the offset range that is left to scan in each partition.
     pub(super) fn into_ranges(self) -> (Source, Vec<(TopicPartition, Range<i64>)>) {
         (self.source, self.parts.into_iter().map(|part| (part.name, part.left)).collect())
     }
 
-    /// Scans the next window of each partition. Returns `None` once the page is complete.
+    /// Scans the next offset range of each partition for matching records. Returns `None` once the
+    /// page of results is complete.
     async fn advance(&mut self) -> Result<Option<Vec<ConsumerRecord>>, Failure> {
         let is_through = |part: &PartitionScan| part.left.is_empty() && part.found.is_empty();
         if self.remaining == 0 || self.parts.iter().all(is_through) {

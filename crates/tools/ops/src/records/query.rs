@@ -12,7 +12,7 @@ use super::columns::{Cells, Column};
 use crate::json_record::{self, Binary};
 use crate::schema_serde::{Schemas, ValueFormat};
 
-/// The number of characters of a column that a page of records has.
+/// The maximum number of characters that the record browser shows in one column of a record.
 const CELL_CHARS_MAX: usize = 300;
 
 /// A query that browses or searches the records of one topic.
@@ -42,17 +42,20 @@ pub struct RecordQuery {
     pub is_raw: bool,
     /// Keys, values and header values are truncated to this many bytes.
     pub bytes_max: usize,
-    /// The fields and headers to extract from each record, before it is truncated.
+    /// The JSON fields and headers to show as separate columns. They are extracted before the
+    /// record is truncated for display.
     pub columns: Vec<Column>,
 }
 
 /// One part of the results of a record query, with the progress of the scan.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct RecordChunk {
-    /// The records in the format of `keld consume -J`, with optional extra fields. `value_schema`
-    /// is the schema ID, `value_problem` a decoding error, and `value_bytes` the original length of
-    /// a truncated value. Keys have the same fields, and a truncated header has `value_bytes`.
-    /// `columns` has the start of each of the query's columns as text, or null if it is missing.
+    /// The records in the JSON format of `keld consume -J`, with optional extra fields.
+    ///
+    /// `value_schema` is the value's schema ID, `value_problem` its decoding error, and
+    /// `value_bytes` its original length if it was truncated. Keys have the same fields, and a
+    /// truncated header has `value_bytes`. `columns` holds the text of each field or header that
+    /// the query selects, truncated, or null if the record lacks it.
     pub records: Vec<Value>,
     /// The number of records that the query has scanned so far, whether or not they matched.
     pub looked: u64,

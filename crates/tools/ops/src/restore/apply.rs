@@ -52,7 +52,7 @@ pub(super) async fn may_reuse_schemas_topic(admin: &Admin, plan: &Plan) -> Resul
 }
 
 impl Restore<'_> {
-    /// Checks that the cluster accepts the topics, without changing anything.
+    /// Checks that the topics to restore can be created, without changing anything.
     pub(super) async fn validate(&self) -> Outcome {
         self.create_topics(true).await
     }

@@ -1,4 +1,5 @@
-//! The queries about the catalog that Keld brokers answer.
+//! Queries Keld brokers about the restore catalog: the metadata and offsets that a cluster saves in
+//! its object store, so that it can be rebuilt from there.
 
 use std::time::Duration;
 
@@ -12,10 +13,11 @@ use keld_types::BrokerId;
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
 
-/// The pause before a query is repeated.
+/// The interval at which a restore polls a broker for a result that is not ready yet.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Lists the catalogs in the brokers' object store, newest first.
+/// Lists the restore catalogs in the brokers' object store, newest first. A restore catalog holds
+/// the metadata and offsets from which a cluster can be rebuilt.
 pub async fn sources(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<Source>, Failure> {
     match ask_any(admin, &CatalogQuery::Sources, monitor).await? {
         CatalogResponse::Sources(sources) => Ok(sources),
@@ -23,7 +25,8 @@ pub async fn sources(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<Sou
     }
 }
 
-/// Makes every broker write its part of the catalog now.
+/// Makes every broker write its part of the restore catalog to the object store now. The catalog
+/// holds the metadata and offsets from which the cluster can be rebuilt.
 pub async fn flush(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
     // The first broker writes the mark, which should see the others' copies.
     for broker in brokers(admin).await?.into_iter().rev() {
@@ -43,8 +46,9 @@ pub(super) async fn plan(
     }
 }
 
-/// Makes this cluster the owner of the object store's prefix. Sends the request to every broker,
-/// because each one remembers which cluster owns the prefix.
+/// Makes this cluster the owner of its key prefix in the object store, and so the only cluster that
+/// writes there. Sends the request to every broker, because each one remembers which cluster owns
+/// the prefix.
 pub(super) async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
     for broker in brokers(admin).await? {
         ask(admin, broker, &CatalogQuery::TakeOver, monitor).await?;
@@ -93,8 +97,9 @@ async fn ask_any(
     .await
 }
 
-/// Sends a catalog `query` to `broker`, and repeats it until the result is ready. The wait is
-/// bounded, because each of the broker's requests to the object store has a deadline.
+/// Sends `broker` a `query` about the restore catalog (the cluster metadata saved in the object
+/// store), and repeats it until the result is ready. The wait is bounded, because each of the
+/// broker's requests to the object store has a deadline.
 async fn ask(
     admin: &Admin,
     broker: BrokerId,

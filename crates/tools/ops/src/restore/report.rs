@@ -8,21 +8,22 @@ use super::request::{RestoreRequest, SCHEMAS_TOPIC};
 /// The result of a restore or of its dry run.
 #[derive(Clone, Debug, Serialize)]
 pub struct RestoreReport {
-    /// Whether nothing was changed.
+    /// Whether the restore was a dry run, which changed nothing.
     pub dry_run: bool,
     /// The location of the object store.
     pub location: String,
-    /// The catalog in the object store from which the restore was planned.
+    /// The restore catalog that was used: the metadata and offsets that the original cluster saved
+    /// in the object store.
     pub source: Source,
     /// The time at which the restored consumer group offsets were recorded, in Unix milliseconds.
     pub mark_ms: i64,
     /// The topics.
     pub topics: Vec<TopicReport>,
-    /// The number of groups whose offsets were set.
+    /// The number of groups whose committed offsets were restored.
     pub groups: usize,
-    /// The number of ACLs.
+    /// The number of ACLs that the restore covers.
     pub acls: usize,
-    /// The number of broker options, group options and quotas that were set.
+    /// The number of broker configs, group configs and quotas that were restored.
     pub settings: usize,
     /// Warnings about data that was not restored, and the remaining manual steps.
     pub warnings: Vec<String>,
@@ -33,11 +34,11 @@ pub struct RestoreReport {
 pub struct TopicReport {
     /// The topic's name.
     pub topic: String,
-    /// The outcome for the topic.
+    /// Whether the topic was restored or skipped.
     pub state: TopicState,
     /// The form in which the topic's records are kept in the object store.
     pub storage: Storage,
-    /// Its partitions. Empty if the topic was skipped.
+    /// The restore report of each of the topic's partitions. Empty if the topic was skipped.
     pub partitions: Vec<PartitionReport>,
 }
 
@@ -67,9 +68,10 @@ pub struct PartitionReport {
     /// The number of offsets in the object store that were not restored, to avoid restoring only
     /// part of a transaction.
     pub left_out: i64,
-    /// The number of offsets that the partition had, but the store lacks.
+    /// The number of offsets that cannot be restored because the original partition had them but
+    /// the object store does not.
     pub not_stored: i64,
-    /// The size of the objects that hold the restored records.
+    /// The size in bytes of the objects in the object store that hold the restored records.
     pub bytes: u64,
 }
 

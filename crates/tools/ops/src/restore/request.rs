@@ -8,11 +8,12 @@ pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 /// A request to restore from the object store.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreRequest {
-    /// The topics to restore, and the point in time.
+    /// The topics to restore, and the point in time to restore them to.
     pub selection: PlanRequest,
     /// Topic configs that override those saved in the object store.
     pub configs: Configs,
-    /// The replication factor. By default the stored one, limited by the number of brokers.
+    /// The replication factor of the restored topics. The default is each topic's saved replication
+    /// factor, capped at the number of brokers.
     pub replicas: Option<i16>,
     /// Whether to leave out topics that exist, instead of failing.
     pub skip_existing: bool,
@@ -22,8 +23,8 @@ pub struct RestoreRequest {
     pub no_offsets: bool,
     /// Whether to leave out dynamic broker options, group options and quotas.
     pub no_settings: bool,
-    /// Whether this cluster takes over ownership of the object store's prefix, and so becomes the
-    /// cluster that writes there.
+    /// Whether this cluster takes over the original cluster's key prefix in the object store, and
+    /// so becomes the cluster that writes there.
     pub take_over: bool,
     /// Whether to only plan and validate the restore.
     pub dry_run: bool,

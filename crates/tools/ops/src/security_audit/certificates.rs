@@ -1,6 +1,7 @@
-//! The audit's findings about certificates that expire within 30 days.
+//! The security audit's findings about certificates that expire within 30 days.
 //!
-//! They describe no access, so `open` holds the whole description, and `to` and `may` are empty.
+//! Other findings say which resource is exposed (`open`), to whom (`to`) and for which actions
+//! (`may`). These put their whole description in `open`, and leave the other two fields empty.
 
 use keld_client::Admin;
 use keld_config::NodeConfig;

@@ -4,7 +4,7 @@ use keld_config::{ClientAuth, HttpAccessConfig, HttpConfig, HttpListener, NodeCo
 
 use super::rules::{Finding, Level};
 
-/// The SASL mechanisms whose secrets an HTTP client sends with every request.
+/// The SASL mechanisms for which an HTTP client sends its password or token with every request.
 const SECRET_MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 
 /// An HTTP endpoint of a node.

@@ -15,7 +15,7 @@ use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
 use crate::backup::load::{self, TIMESTAMP_TYPE, set_timestamp_type};
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::kafka_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::text::{grouped_plural, plural};

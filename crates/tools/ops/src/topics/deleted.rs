@@ -12,10 +12,11 @@ use serde::Serialize;
 
 use super::manage::{self, DeletedTopic};
 use crate::command_error::{Failure, Outcome};
-use crate::common_reports::Partial;
+use crate::command_results::Partial;
 use crate::kafka_messages::kafka_message;
 
-/// How many earlier ids the list of purged topics keeps, for brokers that are down.
+/// How many topic IDs from earlier purges stay in the cluster's list of purged topics. A broker
+/// that was down during a purge learns of it from that list.
 const PURGED_IDS_KEPT: usize = 100;
 
 /// The most topics that one command purges. Their ids must fit in one config value.
@@ -36,13 +37,14 @@ pub struct KeptTopic {
     pub id: String,
     /// The number of partitions.
     pub partitions: usize,
-    /// The size of all kept replicas.
+    /// The total size in bytes of the deleted topic's replicas that the brokers still keep.
     pub bytes: u64,
     /// The time of deletion, in RFC 3339 form.
     pub deleted: String,
     /// The end of the grace period, in RFC 3339 form.
     pub expires: String,
-    /// The brokers that erased their replicas early because their disks were filling.
+    /// The brokers that erased their replicas of the deleted topic before its grace period ended,
+    /// because their disks were filling up.
     pub evicted_on: Vec<i32>,
     /// Whether the topic has been undeleted.
     #[serde(skip)]

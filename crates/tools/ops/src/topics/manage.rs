@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::tiering::{self, TieredPartition};
 use crate::arguments::{meant, topic_name};
 use crate::command_error::Failure;
-use crate::common_reports::{Done, Partial};
+use crate::command_results::{Done, Partial};
 use crate::kafka_messages::kafka_message;
 use crate::text::plural;
 

@@ -1,4 +1,5 @@
-//! Recognizes the topics that hold the platform's own state.
+//! Recognizes system topics, which hold the state of the brokers, the Schema Registry and other
+//! built-in services.
 
 /// The name prefixes that Kafka, Keld and Confluent reserve.
 const PREFIXES: [&str; 3] = ["__", "_keld_", "_confluent"];

@@ -48,7 +48,7 @@ pub struct StoreUsage {
     pub status: StoreStatus,
 }
 
-/// Describes the cache hit rate and request counts of `stores` together.
+/// Formats the combined cache hit rate and request counts of the object store clients in `stores`.
 pub fn store_activity(stores: &[&StoreStatus]) -> String {
     let sum = |count: fn(&StoreStatus) -> u64| stores.iter().map(|it| count(it)).sum::<u64>();
     let cache = match hit_percent(sum(|it| it.cache_hits), sum(|it| it.cache_misses)) {

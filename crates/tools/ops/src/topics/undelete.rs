@@ -3,8 +3,8 @@
 //! Creating the topic makes the brokers rename their kept replicas back. The later steps only
 //! complete what is missing, so an interrupted undelete can be run again.
 
-mod agreed_id;
 mod plan;
+mod topic_id_agreement;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,11 +18,11 @@ use keld_types::{
 };
 use serde::Serialize;
 
-use self::agreed_id::agreed_id;
 use self::plan::Source;
+use self::topic_id_agreement::agreed_id;
 use super::deleted::{self, BrokerResponses, KeptTopic};
 use crate::command_error::{Failure, Outcome};
-use crate::common_reports::Partial;
+use crate::command_results::Partial;
 use crate::hanging_transactions;
 use crate::kafka_messages::kafka_message;
 use crate::text::{plural, shell_quote};
@@ -32,7 +32,8 @@ use crate::text::{plural, shell_quote};
 pub struct UndeleteRequest {
     /// The name that the topic had.
     pub topic: TopicName,
-    /// The id that the topic had. Without it, the most recently deleted topic of that name.
+    /// The ID of the deleted topic. `None` selects the most recently deleted topic with the
+    /// requested name.
     pub id: Option<String>,
     /// The name to give the topic, if not its old one.
     pub new_name: Option<TopicName>,
@@ -47,7 +48,8 @@ pub struct UndeletedTopic {
     pub topic: String,
     /// The number of partitions.
     pub partitions: usize,
-    /// The number of offsets between the start and the end of the partitions.
+    /// The approximate number of records in the undeleted topic: the sum of each partition's end
+    /// offset minus its start offset.
     pub records: u64,
     /// The number of groups that have their committed offsets back.
     pub groups: usize,
@@ -57,8 +59,8 @@ pub struct UndeletedTopic {
 
 type Records = BTreeMap<BrokerId, DeletedTopic>;
 
-/// Brings back a deleted topic with its records, settings and committed offsets. Fails in part if
-/// the topic is back but a group's offsets are not.
+/// Restores a deleted topic with its records, configs and committed offsets. Returns a partial
+/// failure if the topic was restored but some group's offsets were not.
 pub async fn undelete(
     admin: &Admin,
     request: &UndeleteRequest,

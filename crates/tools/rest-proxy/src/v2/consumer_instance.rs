@@ -16,7 +16,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use super::fetch::{self, PollLimits, Record};
 use crate::embedded_format::Format;
 use crate::error::{RestError, Result};
-use crate::identity::require_unrevoked;
+use crate::password_revocation::require_unrevoked;
 use crate::schemas::SchemaCache;
 
 /// How long a consumer may take to commit and leave its group.

@@ -19,9 +19,9 @@ use super::consumer_instance::Instance;
 use super::fetch::{PollLimits, TIMEOUT_DEFAULT};
 use crate::embedded_format::Format;
 use crate::error::{RestError, Result};
-use crate::identity::is_revoked;
 use crate::json::{Integer, Scalar, Timestamp};
 use crate::lookup;
+use crate::password_revocation::is_revoked;
 use crate::request::{Request, no_content, ok, percent_encode};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -202,7 +202,9 @@ impl Consumers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes the selected instances that have ended, and closes them in the background.
+    /// Removes the consumer instances that have been idle for too long or whose creator's password
+    /// has changed, and closes them in the background. Only instances that `is_selected` accepts
+    /// are considered.
     pub(crate) fn close_ended(&self, env: &Env, is_selected: impl Fn(&InstanceKey) -> bool) {
         let now = env.clock.monotonic();
         let has_ended = |entry: &Entry| {
@@ -221,7 +223,7 @@ impl Consumers {
     }
 
     /// Locks and returns the map of consumer instances. First removes the instance `key` if it has
-    /// ended.
+    /// been idle for too long or its creator's password has changed.
     fn entries(
         &self,
         env: &Env,
@@ -285,7 +287,8 @@ impl CreateRequest {
     }
 }
 
-/// Fails unless the caller may use the consumer group, because instances are a limited resource.
+/// Fails unless the caller is authorized for the consumer group in the request's path. This keeps
+/// unauthorized callers from using up the node's limited number of consumer instances.
 async fn authorize_group(request: &Request) -> Result<()> {
     let name = request.param("group");
     let action =

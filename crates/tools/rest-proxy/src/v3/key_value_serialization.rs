@@ -30,7 +30,7 @@ pub(super) struct Data<'a> {
     data: Option<&'a RawValue>,
 }
 
-/// Describes a serialized key or value in the response.
+/// The format, schema and size of a produced key or value, as the REST response reports them.
 #[derive(Serialize)]
 pub(super) struct DataSummary {
     #[serde(rename = "type")]

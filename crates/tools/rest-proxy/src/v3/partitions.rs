@@ -23,8 +23,8 @@ struct Partition {
     #[serde(flatten)]
     id: PartitionId,
     leader: Option<Link>,
-    /// The broker IDs of the partition's replicas. Confluent's REST Proxy has a link here, but
-    /// released Keld versions returned IDs.
+    /// The broker IDs of the partition's replicas. Confluent's REST Proxy returns a link here. Keld
+    /// keeps the IDs for compatibility with its earlier releases.
     replicas: Vec<i32>,
     isr: Vec<i32>,
     reassignment: Link,

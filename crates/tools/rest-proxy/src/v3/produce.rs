@@ -55,8 +55,8 @@ struct Produced<'a> {
     topic_name: &'a str,
     partition_id: i32,
     offset: i64,
-    /// The record's timestamp in milliseconds since the epoch. Confluent's REST Proxy returns text
-    /// here, but released Keld versions returned a number.
+    /// The record's timestamp in milliseconds since the epoch. Confluent's REST Proxy returns a
+    /// string here. Keld keeps the number for compatibility with its earlier releases.
     timestamp: i64,
     key: Option<DataSummary>,
     value: Option<DataSummary>,

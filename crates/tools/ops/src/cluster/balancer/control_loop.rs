@@ -71,7 +71,8 @@ pub struct Balancer {
     /// The partitions that must not be moved again merely to even out load, with the time of their
     /// last move.
     resting: BTreeMap<TopicPartition, Duration>,
-    /// The drained and the demoted brokers at the last step.
+    /// The brokers that were marked as drained, and those marked as demoted, at the control loop's
+    /// previous step.
     marks: Option<[BTreeSet<BrokerId>; 2]>,
     /// The brokers that could take replicas at the last measurement.
     eligible: BTreeSet<BrokerId>,
@@ -142,7 +143,8 @@ impl Balancer {
         }
     }
 
-    /// Records that a request failed. The rest of the plan is discarded.
+    /// Records that one of the balancer's admin requests failed, and discards the planned moves
+    /// that have not started.
     pub fn failed(&mut self, error: String, now: Duration) {
         (self.status.error, self.failed_at) = (Some(error), Some(now));
         self.waiting.clear();
@@ -293,8 +295,9 @@ impl Balancer {
         due.map(|(name, _)| name.clone()).take(LEADER_CHANGES_MAX).collect()
     }
 
-    /// Returns the moves in flight and their throttle, if they differ from those stored in `config`
-    /// and so must be written. With `is_handover`, the moves already stored are kept too.
+    /// Returns the partition moves in flight and their throttle if they must be stored, because
+    /// they differ from those in `config`. With `is_handover` (the balancer is taking over from
+    /// another broker), the result also keeps the moves already stored.
     fn record(&mut self, config: &BalancerConfig, is_handover: bool) -> Option<RecordedMoves> {
         let mut moves: BTreeSet<IncomingReplica> = self.in_flight.incoming().collect();
         if is_handover {

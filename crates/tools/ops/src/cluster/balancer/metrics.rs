@@ -34,7 +34,8 @@ fn family(name: &str, kind: &str, help: &str, series: &[(String, u64)]) -> Strin
     format!("# HELP keld_balancer_{name} {help}\n# TYPE keld_balancer_{name} {kind}\n{lines}")
 }
 
-/// Formats the metrics of the elected broker. The other brokers have none.
+/// Formats the balancer's status as Prometheus metrics. Only the broker that runs the balancer has
+/// these metrics.
 pub fn metrics(status: &BalancerStatus) -> String {
     let plain = |value: u64| [(String::new(), value)];
     let gauge = |name: &str, help: &str, value: u64| family(name, "gauge", help, &plain(value));

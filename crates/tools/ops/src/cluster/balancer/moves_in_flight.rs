@@ -38,11 +38,12 @@ pub(super) const LEADER_CHANGES_MAX: usize = 100;
 /// The start, completion or abandonment of a partition move, reported for logging.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The balancer requests the move.
+    /// The balancer is requesting this partition move from the controller.
     Started(PlannedChange),
     /// The partition has its new replicas.
     Finished(PlannedChange),
-    /// The move ends without effect, for the given reason.
+    /// The partition move ended without changing the partition's replicas. The string is the
+    /// reason.
     Abandoned(PlannedChange, &'static str),
 }
 
@@ -68,7 +69,7 @@ pub(super) struct Progress {
     pub(super) finished: Vec<Move>,
     pub(super) abandoned: Vec<(Move, &'static str)>,
     pub(super) cancel: Vec<TopicPartition>,
-    /// Whether an operator cancelled or replaced a move.
+    /// Whether an operator cancelled or replaced a reassignment that the balancer had started.
     pub(super) is_overridden: bool,
 }
 
@@ -97,7 +98,7 @@ impl MovesInFlight {
         self.0.remove(partition).map(|flight| flight.change)
     }
 
-    /// The replicas that the moves are creating.
+    /// Iterates over the new replicas that the partition moves in flight are creating.
     pub(super) fn incoming(&self) -> impl Iterator<Item = IncomingReplica> {
         self.moves().flat_map(|change| {
             change

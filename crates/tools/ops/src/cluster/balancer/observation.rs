@@ -11,9 +11,10 @@ use crate::cluster::placement_plan::Space;
 /// The state of the cluster, as the input to one step of the balancer's control loop.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    /// The monotonic time.
+    /// The time of the observation, on the monotonic clock.
     pub now: Duration,
-    /// The wall-clock time in Unix milliseconds. It is only reported.
+    /// The wall-clock time of the observation, in Unix milliseconds. It is used only in status
+    /// reports, never for decisions.
     pub wall_ms: i64,
     /// The cluster's metadata.
     pub cluster: ClusterView,
@@ -40,7 +41,8 @@ pub struct BrokerView {
     pub rack: Option<String>,
     /// Whether the broker is neither fenced nor shutting down.
     pub is_up: bool,
-    /// The epoch of the registration, which reveals a restart between two observations.
+    /// The broker's registration epoch. A change between two observations shows that the broker
+    /// restarted.
     pub epoch: BrokerEpoch,
 }
 

@@ -10,24 +10,26 @@ use keld_types::{BrokerId, TopicId, TopicPartition};
 
 use super::observation::{Observation, PartitionView};
 
-/// A peak size is remembered for one to two of these periods. That covers the deletion of a
-/// segment in all but slow partitions, whose size hardly changes anyway.
+/// The length of the periods over which a partition's peak size is tracked. A peak is remembered
+/// for one to two periods, so that the size does not seem to drop whenever retention deletes a
+/// segment. Only slow partitions delete segments less often, and their size hardly changes anyway.
 const PEAK_PERIOD: Duration = Duration::from_secs(6 * 3600);
 
 /// The measurements of one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Measured {
     topic_id: TopicId,
-    /// The target replicas at the last observation.
+    /// The partition's replica assignment when the balancer last observed the cluster. During a
+    /// reassignment, this is the target assignment.
     replicas: Vec<BrokerId>,
-    /// The last size in bytes, and when it was measured.
+    /// The partition's last measured size in bytes, and when it was measured.
     size: Option<(u64, Duration)>,
     /// The partition's largest size in bytes during the previous and during the current
     /// `PEAK_PERIOD`.
     peaks: [u64; 2],
     /// The smoothed growth of the log, in bytes per second.
     smoothed: Option<f64>,
-    /// The growth between the last two measurements, in bytes per second.
+    /// The growth of the partition's log between the last two measurements, in bytes per second.
     latest: f64,
 }
 
@@ -75,7 +77,8 @@ pub(super) struct PartitionHistory {
 }
 
 impl PartitionHistory {
-    /// Records an observation, and returns the partitions whose assignment changed since the last.
+    /// Updates each partition's size and traffic from `observation`. Returns the partitions whose
+    /// replica assignment has changed since the previous observation.
     pub(super) fn observe(
         &mut self,
         observation: &Observation,
@@ -124,8 +127,9 @@ impl PartitionHistory {
     }
 }
 
-/// Advances sorted `entries` to `name`, and returns its value. Walking the maps side by side avoids
-/// a search, with its comparisons of topic names, for every replica.
+/// Advances the sorted iterator `entries` to the partition `name`, and returns its value if it has
+/// one. Looking up partitions in sorted order this way avoids a map search, which compares topic
+/// names, for every replica.
 fn seek<K: Borrow<TopicPartition>, V>(
     entries: &mut Peekable<impl Iterator<Item = (K, V)>>,
     name: &TopicPartition,

@@ -21,33 +21,34 @@ use crate::cluster::broker_marks::alter_defaults;
 use crate::cluster::placement_plan::Space;
 use crate::cluster::snapshot;
 use crate::command_error::Failure;
-use crate::common_reports::Done;
+use crate::command_results::Done;
 use crate::diagnostics;
 use crate::kafka_messages::kafka_message;
 
-/// The hidden broker config whose value is the [`BalancerStatus`].
+/// The pseudo-config name for which `DescribeConfigs` returns the [`BalancerStatus`].
 pub const STATUS_REPORT: &str = "keld.balancer.report.status";
 
 /// Like [`STATUS_REPORT`], but reading it also makes the balancer measure again soon, so that a user
 /// who watches the status sees changes within seconds.
 pub const WATCHED_STATUS_REPORT: &str = "keld.balancer.report.status.watched";
 
-/// The hidden broker config whose value is the broker's [`LatencyHistogram`].
+/// The pseudo-config name for which `DescribeConfigs` returns the broker's [`LatencyHistogram`].
 pub const LATENCY_REPORT: &str = "keld.balancer.report.latency";
 
-/// The maximum number of characters per config entry of a report. In UTF-8, that is below the limit
-/// of a protocol string.
+/// The maximum number of characters per config entry when a balancer report is split over a
+/// `DescribeConfigs` response. This many always fit in a Kafka protocol string as UTF-8.
 const ENTRY_CHARS_MAX: usize = 8_000;
 
-/// Encodes a report as the entries of its hidden config.
+/// Serializes `report` to JSON, and splits it into strings that each fit in one config entry of a
+/// `DescribeConfigs` response.
 pub fn report_entries(report: &impl Serialize) -> Vec<String> {
     let json = serde_json::to_string(report).expect("a report's map keys are strings");
     let chars: Vec<char> = json.chars().collect();
     chars.chunks(ENTRY_CHARS_MAX).map(String::from_iter).collect()
 }
 
-/// Reads the JSON report that `broker` serves as the hidden config `name`. Returns `None` if the
-/// broker does not provide it.
+/// Reads the JSON report that `broker` returns when `DescribeConfigs` asks for the pseudo-config
+/// `name`. Returns `None` if the broker does not provide it.
 async fn read_report<T: DeserializeOwned>(
     admin: &Admin,
     broker: BrokerId,
@@ -56,8 +57,9 @@ async fn read_report<T: DeserializeOwned>(
     Ok(serde_json::from_str(&admin.describe_lines(broker, name).await?.concat()).ok())
 }
 
-/// Asks the elected one of the live `brokers` for its status. `None` if it is Apache Kafka, or a
-/// version of Keld without self-balancing.
+/// Reads the self-balancing status from the broker that runs the balancer: the one with the lowest
+/// ID among the live `brokers`. `report` is the config name under which it serves the status.
+/// Returns `None` for Apache Kafka, or a version of Keld without self-balancing.
 pub(in crate::cluster) async fn status_among(
     admin: &Admin,
     brokers: impl Iterator<Item = BrokerId>,
@@ -148,12 +150,12 @@ pub async fn measure_latencies(
     join_all(brokers.iter().copied().map(measure)).await.into_iter().flatten().collect()
 }
 
-/// The requests of a [`Decision`] that failed.
+/// The failures among the admin requests that were sent for one [`Decision`] of the balancer.
 #[derive(Debug, Default)]
 pub struct Failures {
     /// The partitions whose requested reassignment is known not to have started.
     pub rejected: Vec<TopicPartition>,
-    /// The first error.
+    /// The error of the first admin request that failed.
     pub error: Option<String>,
 }
 

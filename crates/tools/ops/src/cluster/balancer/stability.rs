@@ -135,7 +135,8 @@ pub(super) struct Stability {
 }
 
 impl Stability {
-    /// Records an observation. Returns whether a broker joined or returned.
+    /// Updates each broker's history of restarts and outages from the current `cluster` metadata.
+    /// Returns whether a broker has joined the cluster or come back up.
     pub(super) fn observe(
         &mut self,
         cluster: &ClusterView,
@@ -235,7 +236,7 @@ impl Stability {
     }
 }
 
-/// The time until `end`, or `None` if it has come.
+/// Returns the time from `now` until `end`, or `None` if `end` has been reached.
 pub(super) fn left(end: Duration, now: Duration) -> Option<Duration> {
     end.checked_sub(now).filter(|left| !left.is_zero())
 }

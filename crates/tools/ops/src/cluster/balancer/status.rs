@@ -24,7 +24,8 @@ pub enum BalancerState {
     Balanced,
     /// The cluster misses a balancing goal, but no partition move would improve it.
     Obstructed,
-    /// There is a plan, which mode `advise` does not execute.
+    /// The balancer has planned partition moves, but only reports them because its mode is
+    /// `advise`.
     Advising,
     /// The balancer is waiting, and may not start any partition move now.
     Holding,
@@ -90,16 +91,18 @@ pub struct BalancerStatus {
     pub finished_moves: BTreeMap<Goal, u64>,
     /// The number of bytes copied by the moves counted in `finished_moves`.
     pub finished_bytes: u64,
-    /// The goals that no move can reach.
+    /// The balancing goals, such as even disk use, that no partition move can achieve, each with
+    /// its cause.
     pub obstacles: Vec<Obstacle>,
     /// The partitions that receive too much traffic for any broker.
     pub hot_partitions: Vec<HotPartition>,
     /// The IDs of the brokers that restart too often to take part in balancing.
     pub flapping: Vec<i32>,
-    /// The error of one of the balancer's admin requests, if one failed within the last settle
-    /// period.
+    /// The error of a failed admin request of the balancer. It is kept for one settle period, the
+    /// time that the balancer waits after a change in the cluster.
     pub error: Option<String>,
-    /// The obstacles, hot partitions, flapping brokers and the error, as messages for an operator.
+    /// Messages for the operator about unreachable balancing goals, hot partitions, brokers that
+    /// keep restarting, and the balancer's last failed request.
     pub problems: Vec<Problem>,
 }
 
@@ -110,7 +113,7 @@ pub struct Problem {
     pub message: String,
     /// The suggested fix for the operator.
     pub remedy: String,
-    /// Whether partitions have fewer replicas than they should.
+    /// Whether this problem leaves partitions with fewer replicas than they should have.
     pub endangers_data: bool,
 }
 
@@ -123,13 +126,14 @@ pub struct BrokerLoad {
     pub rack: Option<String>,
     /// `up`, `down`, `dead`, `drained`, `demoted`, `flapping` or `cordoned`.
     pub state: String,
-    /// The size of the broker's replicas. `None` if it did not respond.
+    /// The total size in bytes of the broker's replicas. `None` if the broker did not respond.
     pub disk_bytes: Option<u64>,
     /// The number of replicas.
     pub replicas: usize,
     /// The number of partitions that the broker leads.
     pub leaders: usize,
-    /// The rate at which producers write to those partitions. `None` before the second measurement.
+    /// The rate at which producers write to the partitions that the broker leads. `None` until the
+    /// partitions' sizes have been measured twice.
     pub bytes_per_second: Option<u64>,
 }
 
@@ -154,7 +158,7 @@ impl BalancerStatus {
         Self { elected: elected.get(), mode, state, message, ..Self::default() }
     }
 
-    /// Returns this status with the given mode.
+    /// Returns this balancer status with its self-balancing mode set to `mode`.
     pub fn in_mode(mut self: Arc<Self>, mode: BalancerMode) -> Arc<Self> {
         if self.mode != mode_name(mode) {
             mode_name(mode).clone_into(&mut Arc::make_mut(&mut self).mode);
@@ -162,7 +166,8 @@ impl BalancerStatus {
         self
     }
 
-    /// Derives `problems` from the other fields.
+    /// Fills `problems` with an operator message for each unreachable balancing goal, hot
+    /// partition, flapping broker and request error in this status.
     pub(super) fn list_problems(&mut self) {
         let problem = |message, remedy| Problem { message, remedy, endangers_data: false };
         let obstacles = self.obstacles.iter().map(|it| Problem {

@@ -89,8 +89,8 @@ pub(super) struct AdaptiveThrottle {
 }
 
 impl AdaptiveThrottle {
-    /// Records the brokers' latencies, and adapts the rate. `is_copying` says whether any
-    /// reassignment ran since the last call.
+    /// Records the brokers' produce latencies, and adapts the replication throttle to them.
+    /// `is_copying` says whether any reassignment ran since the last call.
     pub(super) fn observe(
         &mut self,
         latencies: &BTreeMap<BrokerId, LatencyHistogram>,

@@ -18,7 +18,8 @@ fn source<'a>(area: Area, check: impl Future<Output = Vec<Finding>> + Send + 'a)
     (area, check.boxed())
 }
 
-/// Runs all checks, and labels each finding with the area of its check.
+/// Runs the health checks that send their own requests to the cluster. Labels each finding with its
+/// check's area, such as certificates or cluster links.
 pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let sources = vec![
         source(Area::Balance, balance::check(admin, snapshot)),

@@ -67,7 +67,7 @@ pub(super) async fn of_pipes(
     findings.collect()
 }
 
-/// The highest timestamp in each topic that holds records.
+/// Returns the highest record timestamp of each topic in `partitions`. Empty topics are left out.
 async fn newest_records(
     admin: &Admin,
     partitions: &[TopicPartition],

@@ -7,7 +7,8 @@ use keld_client::Admin;
 
 use super::finding::{Area, Finding, Level};
 
-/// The time after which a check is reported as not done. It allows for a few request timeouts.
+/// The time after which a health check is reported as timed out. It is long enough for a few of the
+/// check's requests to time out.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Awaits `check`, or returns a note that it timed out. The check is boxed, because nested futures

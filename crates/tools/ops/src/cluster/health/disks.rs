@@ -11,7 +11,7 @@ pub struct DiskUse {
     pub broker: i32,
     /// The path of the log directory.
     pub directory: String,
-    /// The size of the directory's replicas.
+    /// The total size in bytes of the replicas in the log directory.
     pub log_bytes: Option<i64>,
     /// The size of the directory's volume.
     pub total_bytes: Option<i64>,
@@ -41,7 +41,7 @@ pub(super) fn usage(snapshot: &ClusterSnapshot) -> Vec<DiskUse> {
 }
 
 impl DiskUse {
-    /// The used share of the volume, rounded down.
+    /// Returns the percentage of the disk volume that is in use, rounded down.
     pub fn used_percent(&self) -> Option<i64> {
         let (total, free) = self.total_bytes.zip(self.free_bytes)?;
         total.saturating_sub(free).max(0).saturating_mul(100).checked_div(total)

@@ -32,7 +32,7 @@ impl Level {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Area {
-    /// Brokers, partitions and the metadata quorum.
+    /// The health checks of brokers, partitions and the metadata quorum.
     Cluster,
     /// Log directories and their volumes.
     Disks,
@@ -40,7 +40,7 @@ pub enum Area {
     Certificates,
     /// The pipes (built-in connectors).
     Pipes,
-    /// Consumer lag.
+    /// The health check of consumer group lag.
     Groups,
     /// The dead-letter topics of pipes and share groups.
     DeadLetters,

@@ -33,7 +33,7 @@ const LISTED_MAX: usize = 10;
 pub struct LagOverview {
     #[serde(flatten)]
     totals: LagTotals,
-    /// The groups that are furthest behind, running ones first.
+    /// The consumer groups that are furthest behind. Groups that are still running come first.
     furthest_behind: Vec<GroupBacklog>,
 }
 

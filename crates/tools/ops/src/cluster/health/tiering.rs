@@ -16,7 +16,8 @@ use crate::topics::tiering::{query, store_activity};
 /// The topic whose existence shows that a cluster uses tiered storage.
 const METADATA_TOPIC: &str = "__remote_log_metadata";
 
-/// Reports each kind of fault once, and the sizes and request counts as a note.
+/// Checks the health of tiered storage. Reports one finding for each kind of fault, and a note with
+/// the stored sizes and the object store request counts.
 pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     let (mut statuses, mut unchecked) = (Vec::new(), BTreeSet::new());
     for (id, response) in query(admin, &snapshot.responsive_brokers()).await {

@@ -1,27 +1,29 @@
-//! Plans a rebalance: the repairs, then the balancing goals in order (`docs/design/balancing.md`).
+//! Plans a rebalance (`docs/design/balancing.md`). It first replaces the replicas on dead and
+//! drained brokers and restores rack diversity. It then evens out disk use, leaders, traffic and
+//! replica counts, in that order.
 //!
-//! Each step lowers its goal's imbalance and raises that of no earlier goal. So planning
-//! terminates, and yields a layout whose next plan is empty.
+//! Each step lowers the imbalance of its own goal, and never raises that of an earlier goal. So
+//! planning terminates, and planning again on the resulting layout yields no moves.
 
 use std::collections::BTreeSet;
 
-use super::draft::Draft;
 use super::load_gauge::Band;
 use super::reason::{Cause, Extremes, Goal, HotPartition, Obstacle};
 use super::repair::repair;
-use super::transfers::{self, Pair, Transfer};
+use super::transfer_strategies::{self, Pair, Transfer};
+use super::working_layout::Draft;
 use super::{Layout, Move, Policy};
 
 type TransferFn = fn(&mut Draft<'_>, Pair) -> Transfer;
 
 /// The balancing steps, in order. For leaders, reordering comes before copying.
 const STEPS: [(Goal, TransferFn); 6] = [
-    (Goal::Disk, transfers::disk),
-    (Goal::Leaders, transfers::leaders),
-    (Goal::Leaders, transfers::leader_chain),
-    (Goal::Leaders, transfers::leader_copies),
-    (Goal::Traffic, transfers::traffic),
-    (Goal::Replicas, transfers::replica_counts),
+    (Goal::Disk, transfer_strategies::disk),
+    (Goal::Leaders, transfer_strategies::leaders),
+    (Goal::Leaders, transfer_strategies::leader_chain),
+    (Goal::Leaders, transfer_strategies::leader_copies),
+    (Goal::Traffic, transfer_strategies::traffic),
+    (Goal::Replicas, transfer_strategies::replica_counts),
 ];
 
 /// The maximum number of passes that the planner makes over all balancing steps. Two or three are
@@ -122,7 +124,8 @@ fn pin_hot_partitions(draft: &mut Draft<'_>) -> Vec<HotPartition> {
     hot
 }
 
-/// Explains the imbalance that remains beyond the tolerance, if there is one.
+/// Returns why the brokers' loads for `goal`, such as disk use, are still too uneven after
+/// planning. `None` if they are within the tolerance.
 fn obstacle(draft: &Draft<'_>, goal: Goal) -> Option<Obstacle> {
     let gauge = draft.gauge(goal);
     let [to, .., from] = draft.ranking(goal)[..] else { return None };

@@ -7,13 +7,15 @@ pub(super) enum Band {
     /// The full tolerated deviation. Balancing starts only when a broker's load is outside this
     /// band.
     Wide,
-    /// Half the tolerated deviation. Once balancing has started, it continues until the brokers are
-    /// within this band, so that a small change in load does not start it again.
+    /// The narrow tolerance band: half of the allowed deviation from a broker's target load. Once
+    /// balancing has started, it continues until the brokers are within this band, so that a small
+    /// change in load does not start it again.
     Narrow,
 }
 
-/// The loads of all brokers, by their index in the draft. Loads are whole numbers below 2⁵³, so
-/// adding and subtracting them is exact.
+/// Each broker's load in one balanced quantity, such as disk use, with its target load. Both are
+/// listed by broker index. Loads are whole numbers below 2⁵³, so adding and subtracting them as
+/// `f64` is exact.
 #[derive(Debug)]
 pub(super) struct Gauge {
     pub(super) loads: Vec<f64>,

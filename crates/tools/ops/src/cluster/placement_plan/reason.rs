@@ -1,4 +1,5 @@
-//! The goals of a plan, the reason for each move, and the problems that no move can solve.
+//! The explanations in a rebalance plan: its goals, the reason for each partition move, and the
+//! problems that no move can solve.
 
 use std::fmt;
 
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::{human_bytes, plural};
 
-/// The purpose of a move, most important first.
+/// The purpose of a partition move. The variants are ordered from most to least important.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Goal {
@@ -15,19 +16,20 @@ pub enum Goal {
     Racks,
     /// Rebuild a replica that was lost with a dead broker.
     LostReplica,
-    /// Empty a drained broker.
+    /// Move all replicas off a broker that is being drained.
     Drain,
     /// Even out disk use.
     Disk,
     /// Even out the number of leaders.
     Leaders,
-    /// Even out the bytes that producers send to the leaders.
+    /// Even out the produce traffic, in bytes per second, that each broker receives as a leader.
     Traffic,
-    /// Even out the number of replicas, where that is cheap.
+    /// Even out the number of replicas per broker, by moving only small replicas.
     Replicas,
     /// Change a topic's replication factor.
     ReplicationFactor,
-    /// The move was started earlier, for a goal that is not recorded.
+    /// The reason for the partition move is unknown, because the move was started earlier and its
+    /// reason was not recorded.
     #[serde(other)]
     Unknown,
 }
@@ -163,11 +165,11 @@ impl fmt::Display for Reason {
 /// A balancing goal that the rebalance plan cannot reach, with the cause and a remedy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Obstacle {
-    /// The goal that is not reached.
+    /// The balancing goal, such as even disk use, that the rebalance plan cannot achieve.
     pub goal: Goal,
     /// A description of the problem that the rebalance plan leaves unsolved, and of its cause.
     pub message: String,
-    /// The change with which an operator can remove the obstacle.
+    /// The suggested fix with which an operator can make the balancing goal reachable.
     pub remedy: String,
 }
 

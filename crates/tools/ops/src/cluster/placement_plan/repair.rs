@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use keld_types::TopicPartition;
 
 use super::Policy;
-use super::draft::Draft;
 use super::reason::{Obstacle, Reason};
+use super::working_layout::Draft;
 
 /// Replaces the replicas of dead and drained brokers, then spreads each partition over as many
 /// racks as there are. Returns the replicas that cannot leave their broker.

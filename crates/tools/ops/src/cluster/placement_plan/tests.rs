@@ -51,12 +51,13 @@ pub(super) fn applied(layout: &Layout, moves: &[Move]) -> Layout {
     after
 }
 
-/// The moves of a manual rebalance.
+/// Plans a rebalance of `layout` with the default policy, and returns its partition moves.
 fn rebalance(layout: &Layout) -> Vec<Move> {
     super::rebalance(layout, &Policy::default()).moves
 }
 
-/// How far the brokers' disk use is beyond 5 % of the mean, as a sum of squares.
+/// Measures how uneven the brokers' disk use is. For each broker, takes the part of its relative
+/// deviation from the mean that exceeds 5 %, and sums the squares.
 fn disk_imbalance(layout: &Layout) -> f64 {
     let loads = Loads::of(layout);
     let held = || layout.eligible.iter().map(|id| loads.bytes(*id) as f64);

@@ -27,8 +27,9 @@ const PENDING_MS_MIN: i64 = 5_000;
 /// transaction is hanging or has been idle for this many milliseconds.
 const IDLE_MS_MIN: i64 = 3_000;
 
-/// A group counts as slow only if a record has waited for this many milliseconds. The lag of a
-/// group that keeps up grows in about every other sample.
+/// A group counts as slow only if an unread record has waited for this many milliseconds. Growing
+/// lag alone is no evidence, because even a group that keeps up shows growth in about every other
+/// sample.
 const BEHIND_MS_MIN: i64 = 2_000;
 
 /// Returns all causes of a group's lag that the observations show, most significant first.

@@ -1,8 +1,8 @@
-//! Tells a consumer that has stopped from one that is only slow.
+//! Distinguishes a stuck consumer from one that is only slow.
 //!
-//! A consumer works through the records of one partition before it turns to the next, so with a
-//! backlog most of its partitions do not advance for a long time. A partition counts as stuck only
-//! if its consumer has time for new records of other partitions.
+//! A consumer works through the records of one partition before it turns to the next. With a
+//! backlog, most of its partitions therefore do not advance for a long time. A partition counts as
+//! stuck only if its consumer is meanwhile reading new records from other partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,15 +24,16 @@ struct Activity<'a> {
     /// longer than `OVERDUE_MS`.
     stalled: Vec<&'a TopicPartition>,
     has_committed: bool,
-    /// Whether one of the member's partitions has a new commit, but still has unread records that
-    /// were written before the first sample.
+    /// Whether the group member is still working through a backlog. That is so if it committed a
+    /// new offset in a partition that still has unread records from before the first offset sample.
     has_backlog: bool,
     /// Whether the group member has consumed a record that was written after the first sample.
     has_read_new: bool,
 }
 
-/// Reports partitions that do not advance, except the `explained` ones, with at most one finding of
-/// each kind.
+/// Reports the partitions in which a consumer group's committed offset does not advance, with at
+/// most one finding of each kind. Skips the partitions in `explained`, whose lag another finding
+/// already accounts for.
 pub(super) fn findings(
     symptoms: &Symptoms,
     members: &[GroupMember],
@@ -106,7 +107,8 @@ fn was_member(symptoms: &Symptoms, member: &str) -> bool {
     before.any(|earlier| earlier.member_id == member)
 }
 
-/// Describes the first of the `stuck` partitions, and counts the others.
+/// Builds the finding for consumers that are stuck at one record. It describes the first of the
+/// `stuck` partitions, and counts the others.
 fn stuck_records(
     symptoms: &Symptoms,
     stuck: &[(&TopicPartition, &GroupMember, &str)],

@@ -16,7 +16,8 @@ use crate::cluster::planned_change::PlannedChange;
 pub(super) const MIB: u64 = 1 << 20;
 pub(super) const GIB: u64 = 1 << 30;
 
-/// The time between two steps while the balancer is busy.
+/// The simulated time between two steps of the balancer's control loop while partition moves are in
+/// flight or about to start.
 const BUSY_STEP: Duration = Duration::from_secs(5);
 
 pub(super) fn ids(ids: &[i32]) -> Vec<BrokerId> {
@@ -27,15 +28,15 @@ pub(super) fn name(index: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index))
 }
 
-/// A partition's log.
+/// The size and traffic of a partition in the simulated cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     pub(super) bytes: u64,
-    /// The mean traffic, in bytes per second.
+    /// The simulated partition's mean write rate, in bytes per second.
     pub(super) rate: u64,
     /// The log size in bytes at which simulated retention deletes a 1 GiB segment.
     pub(super) bytes_max: Option<u64>,
-    /// The bytes that the new replicas still lack.
+    /// The number of bytes that the simulated partition's new replicas still have to copy.
     behind: u64,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct SimulatedCluster {
     pub(super) abandoned: Vec<&'static str>,
     /// Every status message that the balancer has reported so far.
     pub(super) messages: BTreeSet<String>,
-    /// The producers' latency in milliseconds, given the copy rate.
+    /// Maps the replica copy rate to the simulated produce latency in milliseconds.
     pub(super) latency: fn(u64) -> f64,
     /// Whether replication is stalled, so that new replicas make no progress.
     pub(super) is_stalled: bool,
@@ -156,7 +157,8 @@ impl SimulatedCluster {
         self.messages.iter().any(|message| message.contains(text))
     }
 
-    /// The bytes and the number of leaders of a broker.
+    /// Returns the total size in bytes of the replicas on broker `id`, and the number of partitions
+    /// that it leads.
     pub(super) fn load(&self, id: i32) -> (u64, usize) {
         let id = BrokerId::new(id);
         let held = self.view.partitions.iter().filter(|(_, view)| view.replicas.contains(&id));
@@ -171,7 +173,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Steps until the balancer has a copy in flight.
+    /// Runs the simulation until the balancer has started to copy a replica.
     pub(super) fn run_until_copying(&mut self) {
         for _ in 0..100 {
             self.step();
@@ -238,7 +240,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Lets producers write and new replicas copy.
+    /// Advances the simulated cluster by `elapsed`. In that time, producers write and new replicas
+    /// copy data.
     fn advance(&mut self, elapsed: Duration) {
         self.now += elapsed;
         let latency = (self.latency)(self.config.rate.unwrap_or(0));

@@ -14,8 +14,8 @@ use super::{dead_letters, pipes};
 use crate::cluster::snapshot::ClusterSnapshot;
 use crate::groups::{self, is_progress_group, pipe_of};
 
-/// Checks the pipes, their dead letters and consumer lag. Returns the findings, and an overview of
-/// the lag if it could be measured.
+/// Runs the health checks of the pipes (built-in connectors), their dead-letter topics and consumer
+/// lag. Returns the findings, and an overview of the lag if it could be measured.
 pub(super) async fn check(
     admin: &Admin,
     snapshot: &ClusterSnapshot,

@@ -43,7 +43,8 @@ pub struct SampleTest {
 
 #[derive(Clone, Debug, Serialize)]
 struct TestedRecord {
-    /// The input, then each transform that ran.
+    /// The record's value at each step of the pipe test: first the input, then the output of each
+    /// transform that ran.
     steps: Vec<TestedStep>,
     outcome: TraceOutcome,
     destination: BTreeMap<&'static str, String>,
@@ -52,7 +53,7 @@ struct TestedRecord {
 #[derive(Clone, Debug, Serialize)]
 struct TestedStep {
     step: String,
-    /// The value after the step, as text. `None` if the step did not change it.
+    /// The record's value after this transform, as text. `None` if the transform did not change it.
     text: Option<String>,
     truncated: bool,
 }

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::draft::Draft;
 use super::load_gauge::{Band, Gauge};
 use super::reason::{Goal, Reason};
+use super::working_layout::Draft;
 
 /// A replica is not moved to balance disk use if it is smaller than the mean replica size divided
 /// by this factor.
@@ -77,8 +77,8 @@ fn take_nearest(
     nearest.map(|at| candidates.remove(at))
 }
 
-/// The replicas that may move between the two brokers, smallest first. `None` if the racks alone
-/// forbid all of them.
+/// Returns the replicas that may move from broker `from` to broker `to`, smallest first. Returns
+/// `None` if moving any of them would reduce its partition's rack diversity.
 fn movable_replicas(draft: &Draft<'_>, Pair { from, to, .. }: Pair) -> Option<Vec<Candidate>> {
     let (mut candidates, mut suits_rack) = (Vec::new(), false);
     for index in draft.brokers[from].held.iter().copied() {
@@ -93,7 +93,8 @@ fn movable_replicas(draft: &Draft<'_>, Pair { from, to, .. }: Pair) -> Option<Ve
     suits_rack.then(|| sorted(candidates))
 }
 
-/// The partitions whose leadership can pass from `from` to `to`, quietest first.
+/// Returns the partitions whose leadership can move from broker `from` to broker `to`, lowest
+/// traffic first.
 fn movable_leaders(draft: &Draft<'_>, from: usize, to: usize) -> Vec<Candidate> {
     let led = draft.brokers[from].led.iter().map(|index| (&draft.partitions[*index], *index));
     let shared = led.filter(|(it, _)| !it.is_pinned && it.replicas.contains(&to));
@@ -176,8 +177,8 @@ pub(super) fn leader_copies(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     cheap_copies(draft, pair, Goal::Leaders, worth, |_, is_leader, _| is_leader)
 }
 
-/// Copies small replicas to even out their number, so that idle partitions are spread before they
-/// grow.
+/// Evens out the replica counts of two brokers by moving small replicas. This spreads idle
+/// partitions before they grow.
 pub(super) fn replica_counts(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     let Pair { from, to, .. } = pair;
     let worth = draft.mean_replica() / 2.0;
@@ -186,11 +187,12 @@ pub(super) fn replica_counts(draft: &mut Draft<'_>, pair: Pair) -> Transfer {
     })
 }
 
-/// Moves the smallest replicas between a pair of brokers, to even out a count (of leaders or of
-/// replicas, according to `goal`).
+/// Evens out the leader count or the replica count of two brokers, according to `goal`, by moving
+/// the smallest replicas from one to the other.
 ///
 /// A moved replica may be at most `worth` bytes, and must not make disk use less even. `suits`
-/// selects the replicas, given whether the replica is the leader and the partition's traffic.
+/// decides whether a replica may move. It receives whether the replica is the leader, and the
+/// partition's traffic.
 fn cheap_copies(
     draft: &mut Draft<'_>,
     pair: Pair,

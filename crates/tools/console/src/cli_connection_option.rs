@@ -7,7 +7,7 @@ use keld_ops::text::shell_quote;
 /// The cluster that the `keld` commands shown in the console connect to.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandTarget {
-    /// The bootstrap addresses. `None` stands for the commands' default.
+    /// The cluster's bootstrap addresses. `None` if `keld` commands connect to them by default.
     pub(crate) bootstrap: Option<String>,
     /// The connection profile that has the cluster's settings.
     pub(crate) profile: Option<String>,

@@ -10,7 +10,7 @@ use super::load_gauge::Gauge;
 use super::reason::{Goal, Reason};
 use super::{Assignment, Layout, Move, Policy};
 
-/// Volumes count as equally large unless one exceeds another by this factor.
+/// The brokers' disk capacities count as equal unless one is more than this many times another.
 const CAPACITY_RATIO_MAX: f64 = 1.1;
 
 /// A partition, with its replicas as the plan has them so far.
@@ -27,14 +27,16 @@ pub(super) struct DraftPartition<'a> {
     reasons: Vec<Reason>,
 }
 
-/// A broker, with its partitions as the plan has them so far.
+/// A broker in a rebalance plan under construction, with the partitions that it holds after the
+/// moves planned so far.
 #[derive(Debug)]
 pub(super) struct DraftBroker {
     pub(super) id: BrokerId,
-    /// Brokers in the same rack have the same number. A broker without a rack has its own.
+    /// A number that identifies the broker's rack. A broker without a rack gets a number of its
+    /// own.
     pub(super) rack: usize,
     pub(super) is_member: bool,
-    /// The bytes that the plan may still copy to the broker.
+    /// The disk space in bytes that the rebalance plan may still fill on this broker.
     room: f64,
     /// The size of the broker's volumes, if it is known.
     capacity: Option<f64>,
@@ -170,7 +172,8 @@ impl<'a> Draft<'a> {
             || self.uses_rack(partition, from, self.brokers[from].rack)
     }
 
-    /// Whether `to` has no replica of `partition` yet, and the disk space for one.
+    /// Whether broker `to` can receive a replica of `partition`: it has none yet, and has enough
+    /// free disk space.
     pub(super) fn can_take(&self, partition: usize, to: usize) -> bool {
         let partition = &self.partitions[partition];
         !partition.replicas.contains(&to) && partition.bytes <= self.brokers[to].room
@@ -189,7 +192,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Moves a replica. The new one takes the old one's place in the list, and so its leadership.
+    /// Moves a replica of the partition at `index` from broker `from` to broker `to`. The new
+    /// replica takes the old one's position in the replica list, so it becomes the preferred leader
+    /// if the old one was.
     pub(super) fn replace(&mut self, index: usize, from: usize, to: usize, reason: Reason) {
         let partition = &mut self.partitions[index];
         let Some(at) = partition.replicas.iter().position(|broker| *broker == from) else { return };
@@ -208,7 +213,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Makes the replica on `to` the preferred leader.
+    /// Makes broker `to` the preferred leader of the partition at `index`, and records `reason` for
+    /// the change.
     pub(super) fn promote(&mut self, index: usize, to: usize, reason: Reason) {
         let partition = &mut self.partitions[index];
         let Some(at) = partition.replicas.iter().position(|broker| *broker == to) else { return };
@@ -225,8 +231,8 @@ impl<'a> Draft<'a> {
         self.brokers[to].led.insert(index);
     }
 
-    /// Returns one move for each changed partition: leader changes first, because they are free,
-    /// and then the copies in the order of their goals.
+    /// Returns one move for each changed partition. Leader changes come first, because they copy no
+    /// data. Replica moves follow, ordered by the priority of their balancing goal.
     pub(super) fn into_moves(self) -> Vec<Move> {
         let changed = self.partitions.into_iter().filter(|it| !it.reasons.is_empty());
         let change = |partition: DraftPartition<'_>| Move {
