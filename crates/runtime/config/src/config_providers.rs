@@ -88,7 +88,8 @@ pub(crate) fn advice(variable: &str) -> String {
     )
 }
 
-/// The kind of a config provider.
+/// Where a config provider reads its values: environment variables, a properties file or a
+/// directory of files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
     Environment,

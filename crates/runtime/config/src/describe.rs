@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cluster_link::link_row;
 use crate::definition::{Definition, Scope, UpdateMode};
 use crate::definitions_parser::{definition, definitions_of};
-use crate::layers::BrokerLayers;
-use crate::link::link_row;
+use crate::layered_broker_config::BrokerLayers;
 use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
 use crate::synonyms::{broker_synonyms, group_synonym, listener_base_name, topic_synonyms};
 use crate::value::Value;
@@ -50,7 +50,8 @@ impl ConfigSource {
 /// A config's value from one source, as listed in a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigSynonym {
-    /// The name under which this config source, such as `server.properties`, sets the option.
+    /// The option's name in one source of configuration. For example, the topic option
+    /// `retention.ms` is called `log.retention.ms` in `server.properties`.
     pub name: String,
     /// The value that this config source, such as `server.properties`, gives the option. `None` if
     /// it is sensitive.
@@ -236,9 +237,9 @@ fn broker_entry(
     }
 }
 
-/// Lists the values of broker option `name` and its synonyms in every config layer (dynamic,
-/// static, default), highest precedence first. Entries before the first one that is called `name`
-/// are left out.
+/// Returns the synonyms that DescribeConfigs reports for the broker option `name`. These are the
+/// values set under `name` or an equivalent name in each config layer (dynamic, static, default),
+/// highest precedence first. The list starts at the first value that is set under `name` itself.
 fn broker_sources(layers: &BrokerLayers, name: &str) -> Vec<ConfigSynonym> {
     let names = broker_synonyms(name, true);
     let is_sensitive = names

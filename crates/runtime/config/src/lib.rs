@@ -9,17 +9,17 @@
 //! The crate is sans-IO: it opens no files and reads no environment variables.
 
 mod client_metrics;
+mod cluster_link;
 mod config_providers;
 mod definition;
 mod definitions_parser;
 pub mod describe;
 mod did_you_mean;
-mod docs;
+mod docs_generator;
 mod error;
 mod group;
 mod kerberos;
-mod layers;
-mod link;
+mod layered_broker_config;
 mod link_credentials;
 mod listener;
 mod node;
@@ -42,16 +42,16 @@ mod value;
 mod voters;
 
 pub use client_metrics::{ClientMetricsConfig, validate_client_metrics};
+pub use cluster_link::{CARRIED_ACLS, LinkConfig, is_carried_acls, link_option, links_of};
 pub use config_providers::{ConfigProviderEnv, resolve};
 pub use definition::{Definition, Importance, Scope, UpdateMode};
 pub use definitions_parser::{DEFINITIONS, definition, definitions_of};
 pub use did_you_mean::meant;
-pub use docs::{DOCUMENT_PATH, render_document};
+pub use docs_generator::{DOCUMENT_PATH, render_document};
 pub use error::ConfigError;
 pub use group::{GroupConfig, validate_group_override};
 pub use keld_types::nearest;
-pub use layers::{BrokerLayers, validate_broker_override};
-pub use link::{CARRIED_ACLS, LinkConfig, is_carried_acls, link_option, links_of};
+pub use layered_broker_config::{BrokerLayers, validate_broker_override};
 pub use link_credentials::{redirected_credential, validate_link_files};
 pub use listener::{HostPort, Listener, ListenerName, SecurityProtocol};
 pub use node::{

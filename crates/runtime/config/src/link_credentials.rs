@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster_link::{link_option, links_of};
 use crate::error::ConfigError;
-use crate::layers::BrokerLayers;
-use crate::link::{link_option, links_of};
+use crate::layered_broker_config::BrokerLayers;
 
 type Options = BTreeMap<String, String>;
 
@@ -25,8 +25,8 @@ const FILE_OPTIONS: [(&str, &str); 3] = [
 const CREDENTIALS: [&str; 4] =
     ["sasl.jaas.config", "ssl.keystore.key", "ssl.keystore.password", "ssl.key.password"];
 
-/// The cluster link options that decide which server receives the link's credentials, and in which
-/// form.
+/// The cluster link options that determine which server receives the link's credentials, and how
+/// they are protected in transit.
 const DESTINATION: [&str; 7] = [
     "bootstrap.servers",
     "security.protocol",
@@ -63,12 +63,15 @@ pub fn validate_link_files(
     Ok(())
 }
 
-/// Detects a config change that would send a cluster link's stored credential to a different
-/// server, and returns that credential's full option name. `changes` applies to the cluster-wide
-/// dynamic options `before`, and the value `None` deletes an option.
+/// Checks whether a config change would make a cluster link send a stored credential, such as a
+/// password, to a different server. If so, returns the full name of the option that holds the
+/// credential.
 ///
-/// A credential that `changes` sets or deletes does not count: either the requester already knows
-/// it, or it no longer exists.
+/// `before` holds the current cluster-wide dynamic options. `changes` holds the new values, in
+/// which `None` deletes an option.
+///
+/// A credential that `changes` sets or deletes is ignored: either the requester already knows it,
+/// or it no longer exists.
 pub fn redirected_credential(
     before: &Options,
     changes: &BTreeMap<&str, Option<&str>>,

@@ -19,8 +19,8 @@ mod quotas;
 mod replication;
 mod restore_catalog;
 mod roles;
-mod sections;
 mod security;
+mod subsystem_settings;
 mod tiering;
 
 use std::collections::BTreeMap;
@@ -43,13 +43,13 @@ pub use quotas::{QuotaConfig, QuotaWindow};
 pub use replication::{ReplicationConfig, ThrottleConfig};
 pub use restore_catalog::CatalogConfig;
 pub use roles::ProcessRoles;
-pub use sections::{
+pub use security::NodeSecurityConfig;
+pub use subsystem_settings::{
     ConsoleConfig, ConsumerGroupDefaults, GroupDefaults, GroupRange, HttpConfig, HttpListener,
     ListenerConnections, LogManagerConfig, OffsetsConfig, RequestLimits, ShareConfig, SocketConfig,
     StateTopicConfig, StreamsGroupDefaults, TopicCreationConfig, TransactionConfig,
 };
-pub(crate) use sections::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
-pub use security::NodeSecurityConfig;
+pub(crate) use subsystem_settings::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
 pub use tiering::{RemoteMetadataTopic, RemoteQuota, TieringOptions};
 
 use crate::definition::Scope;

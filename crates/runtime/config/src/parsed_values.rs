@@ -1,4 +1,5 @@
-//! The parsed and individually validated values of one config scope.
+//! The parsed config values of one resource, such as a broker or a topic. Each value has been
+//! validated on its own, but not against the other options.
 
 use std::collections::{BTreeMap, BTreeSet};
 

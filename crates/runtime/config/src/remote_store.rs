@@ -68,7 +68,7 @@ pub struct RemoteStoreOptions {
     pub session_token: Option<Secret>,
     /// `keld.remote.ssl.truststore.location`: the CA certificates to trust, as PEM.
     pub truststore: Option<PathBuf>,
-    /// `keld.remote.request.timeout.ms`: the time limit of each request.
+    /// `keld.remote.request.timeout.ms`: the timeout of each request to the object store.
     pub timeout: Duration,
 }
 

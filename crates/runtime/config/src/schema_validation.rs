@@ -6,8 +6,9 @@ use crate::parsed_values::Parsed;
 /// `keld.schema.validation` and the subject name strategies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SchemaValidation {
-    /// Whether produced records must decode with their schema (mode `structure`). If false, they
-    /// only need to carry a valid schema ID (mode `id`).
+    /// Whether the broker decodes each produced record with its schema to validate it
+    /// (`keld.schema.validation=structure`). If false (`id`), it only checks that the record
+    /// carries a valid schema ID.
     pub is_decoded: bool,
     /// `keld.key.subject.name.strategy`: how the Schema Registry subject for record keys is named.
     /// `None` disables validation of keys.

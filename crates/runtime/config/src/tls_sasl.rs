@@ -409,7 +409,8 @@ fn parse<'a>(given: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Parsed, 
     Parsed::of(definitions_of(Scope::Broker).filter(|row| is_protection(row.name)), &given)
 }
 
-/// Whether Keld has a built-in equivalent of this Kafka OAuth class.
+/// Whether `class` names one of Kafka's Java classes for OAuth authentication whose behaviour Keld
+/// implements itself.
 pub(crate) fn is_built_in(class: &str) -> bool {
     let class = class.trim().strip_prefix("org.apache.kafka.common.security.oauthbearer.");
     let class = class.map(|class| class.strip_prefix("secured.").unwrap_or(class));

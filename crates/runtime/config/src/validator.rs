@@ -17,8 +17,8 @@ pub enum Validator {
         min: f64,
         /// The largest allowed value of the config option, or `None` if there is no upper bound.
         max: Option<f64>,
-        /// The allowed range as written in the option's definition. Error messages use it to show
-        /// `1048576` instead of `1048576.0`.
+        /// The option's allowed range as text, exactly as its definition gives it. Error messages
+        /// print this instead of the `f64` bounds, which would show `1048576` as `1048576.0`.
         text: &'static str,
     },
     /// The config value must be a gzip compression level: 1 to 9, or −1.

@@ -43,7 +43,7 @@ impl Kind {
         }
     }
 
-    /// The number of this type in a DescribeConfigs response.
+    /// The code that represents this config value type in a DescribeConfigs response.
     pub fn response_id(self) -> i8 {
         match self {
             Self::Boolean => 1,

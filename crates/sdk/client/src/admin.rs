@@ -6,8 +6,8 @@ mod configs;
 mod delegation_tokens;
 mod groups;
 mod offsets;
+mod reassignments_and_elections;
 mod replica_checksums;
-mod replicas;
 mod share_groups;
 mod streams_groups;
 mod topics;
@@ -26,8 +26,8 @@ pub(crate) use groups::{
     OFFSETS_BY_NAME_VERSION, commit_request, fetch_offsets, is_coordinator_error,
 };
 pub use offsets::{ListedOffset, OffsetSpec};
+pub use reassignments_and_elections::{Election, Reassignment};
 pub use replica_checksums::{ReplicaPart, StoredBatch};
-pub use replicas::{Election, Reassignment};
 pub use share_groups::ShareGroupOffset;
 pub use streams_groups::{
     StreamsGroupDescription, StreamsGroupMember, StreamsTasks, Subtopology, TaskIds,

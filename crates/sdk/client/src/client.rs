@@ -72,7 +72,7 @@ struct State {
     is_stale: bool,
     coordinators: BTreeMap<CoordinatorKey, BrokerId>,
     transactions: TransactionLevel,
-    /// Round-robin index of the broker for the next request that any broker can serve.
+    /// A round-robin counter that picks the broker for requests that may go to any broker.
     turn: usize,
     outage: Option<Outage>,
 }
@@ -90,7 +90,7 @@ struct TransactionLevel {
 #[derive(Debug)]
 struct Outage {
     since: Monotonic,
-    /// The most recent connection error.
+    /// The most recent error from trying to connect to a broker.
     reason: Option<String>,
     is_logged: bool,
 }
@@ -628,9 +628,9 @@ impl Client {
         self.state().metadata.brokers.is_empty()
     }
 
-    /// Detects missing SASL credentials, and otherwise returns `answer` unchanged. If `answer` is a
-    /// disconnect during bootstrap and the client has no SASL credentials, this probes the listener
-    /// at `address`. If the listener requires SASL, an authentication error is returned instead.
+    /// Turns an unexplained disconnect into an authentication error if the broker at `address`
+    /// requires SASL. It probes the broker only if `answer` is a disconnect during bootstrap and
+    /// the client has no SASL credentials. In all other cases it returns `answer` unchanged.
     async fn check_sasl<T>(
         &self,
         address: &Address,

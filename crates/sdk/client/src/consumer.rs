@@ -14,7 +14,7 @@ mod fetch;
 mod fetch_buffer;
 mod group;
 mod positions;
-mod reconcile;
+mod reconcile_assignment;
 mod subscription;
 
 pub use conditional_append_log::{Append, LogRead, SharedLog, StoredBatches};

@@ -92,7 +92,7 @@ pub enum ClientError {
         /// The name of the Kafka API whose request failed, or `TLS` if the failure was in the TLS
         /// layer.
         api: &'static str,
-        /// A description of the failure.
+        /// A description of the encoding, decoding or TLS failure.
         reason: String,
     },
     /// The broker returned an error code.
@@ -153,7 +153,9 @@ pub enum ClientError {
     Closed,
 }
 
-/// Strips the address from `reason`, where some network implementations repeat it.
+/// Removes the prefix "cannot connect to `address`: " from the error message `reason`, so that the
+/// address does not appear twice in the client's error. Some network implementations add this
+/// prefix.
 fn without_address<'a>(reason: &'a str, address: &Address) -> &'a str {
     reason.strip_prefix(&*format!("cannot connect to {address}: ")).unwrap_or(reason)
 }

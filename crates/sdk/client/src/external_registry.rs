@@ -17,11 +17,11 @@ pub trait ExternalRegistry: Debug + Send + Sync {
 pub struct RegistryRequest<'a> {
     /// The HTTP method, such as `GET`.
     pub method: &'a str,
-    /// The segments of the path, without percent-encoding.
+    /// The segments of the request's URL path, without percent-encoding.
     pub path: &'a [&'a str],
     /// The query parameters, without percent-encoding.
     pub query: &'a [(&'a str, &'a str)],
-    /// The body. `Null` sends none.
+    /// The JSON body of the HTTP request. With `Null`, no body is sent.
     pub body: &'a Value,
 }
 

@@ -62,7 +62,8 @@ impl TopicMetadata {
 pub struct ClusterMetadata {
     /// The cluster's id.
     pub cluster_id: Option<String>,
-    /// A broker that accepts requests for the controller.
+    /// The broker to which the client sends admin requests that are meant for the controller, as
+    /// named in the Metadata response.
     pub controller: Option<BrokerId>,
     /// The live brokers.
     pub brokers: BTreeMap<BrokerId, BrokerMetadata>,

@@ -196,7 +196,7 @@ struct Shared {
     transactional_id: Option<TransactionalId>,
     accumulator: Mutex<Accumulator>,
     memory: Arc<Semaphore>,
-    /// Wakes the sending task.
+    /// Wakes the producer's background task, which sends the batches.
     wake: Notify,
     /// Notifies `flush` callers when batches complete.
     progress: Notify,

@@ -30,7 +30,8 @@ pub fn tokio_env() -> Result<Env, ClientError> {
     })
 }
 
-/// Presents a Tokio runtime as a single worker, because Tokio chooses each task's thread itself.
+/// Spawns the client's tasks on a Tokio runtime. It reports a single worker thread, because Tokio
+/// does not let the caller choose a task's thread.
 #[derive(Debug)]
 struct TokioSpawn(Handle);
 

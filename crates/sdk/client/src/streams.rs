@@ -139,7 +139,8 @@ impl StreamsMember {
         self.shared.send_now.notify_one();
     }
 
-    /// Returns the broker's description of any problem that blocks the group.
+    /// Returns the coordinator's description of a problem that blocks the streams group, or `None`
+    /// if it reports none.
     pub fn obstacle(&self) -> Option<String> {
         self.shared.state().obstacle.clone()
     }

@@ -265,9 +265,9 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Prepares to end the transaction by waiting until no record is in flight. `how` selects a
-    /// commit or an abort. A commit fails after any error in the transaction, and an abort only
-    /// after an error that makes the producer unusable.
+    /// Waits until none of the transaction's records is in flight, before the commit or abort that
+    /// `how` selects. Before a commit, it returns any error that occurred in the transaction.
+    /// Before an abort, it returns only an error that makes the producer unusable.
     async fn settle(&mut self, how: Ending) -> Result<(), TransactionError> {
         match how {
             Ending::Commit => self.producer.flush().await,
@@ -326,8 +326,9 @@ impl TransactionalProducer {
         failure.or_else(|| self.producer.failure().map(TransactionError::of_record))
     }
 
-    /// Records `error` as the reason why the open transaction can now only be aborted. A call with
-    /// an unknown outcome counts as a failure too, because a commit could omit that call's data.
+    /// Records that a call in the open transaction failed with `error`, so that the transaction can
+    /// only be aborted. This also applies if the call's outcome is unknown, because a commit might
+    /// lack that call's data.
     fn failed(&self, error: TransactionError) -> TransactionError {
         let error = match error {
             TransactionError::Unanswered(error) => TransactionError::Abortable(error),

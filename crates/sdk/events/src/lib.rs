@@ -19,16 +19,16 @@
 //! are dropped, and their count is sent with the next batch.
 
 mod builder;
-mod layer;
 mod queue;
 mod sender;
+mod tracing_layer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use builder::{BuildError, EventsBuilder};
-pub use layer::EventLayer;
 use queue::Queue;
+pub use tracing_layer::EventLayer;
 pub use {tracing, tracing_subscriber};
 
 /// Sends an application's `tracing` events to Keld. This is a handle to the buffer of unsent events

@@ -1,4 +1,4 @@
-//! The bounded buffer of events waiting to be sent.
+//! The bounded buffer of `tracing` events that wait to be sent to Keld.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Queue {
-    /// The buffer's capacity, in bytes.
+    /// The maximum total size of the queued log events, in bytes.
     bytes_max: usize,
     state: Mutex<State>,
     changed: Condvar,
@@ -69,9 +69,9 @@ impl Queue {
         (lines, count, state.lost - state.reported)
     }
 
-    /// Marks the HTTP request with the current batch of events as finished. Each request also tells
-    /// the server how many events were dropped earlier, and `reported` is that number. `refused` is
-    /// the number of events in the batch that the server rejected.
+    /// Records that the HTTP request with a batch of log events has finished. `refused` is the
+    /// number of those events that the server rejected. `reported` is the number of earlier dropped
+    /// events that the request reported to the server.
     pub(crate) fn done(&self, reported: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::queue::Queue;
 
-/// The initial and the maximum retry backoff.
+/// The initial and the maximum backoff before a failed HTTP request with log events is retried.
 const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
 /// The address and path of the HTTP endpoint of the Keld pipe (a built-in connector) that receives
@@ -19,7 +19,7 @@ const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_
 pub(crate) struct PipeEndpoint {
     authority: String,
     path: String,
-    /// The connect, read and write timeout.
+    /// The timeout for connecting to the HTTP endpoint, and for each read and write.
     timeout: Duration,
 }
 

@@ -8,7 +8,7 @@
 mod builder;
 mod changelog_reader;
 mod global_tables;
-mod http;
+mod http_server;
 mod instance_state;
 mod queries;
 mod restore;
@@ -146,7 +146,7 @@ impl Application {
         let router = QueryRouter { process: Arc::clone(&process), client: client.clone() };
         if let Some(at) = process.settings.serve_at.clone() {
             let opening = router.clone();
-            let opened = runtime.block_on(async move { http::open(opening, &at).await });
+            let opened = runtime.block_on(async move { http_server::open(opening, &at).await });
             // This is the only place that sets the endpoint.
             process.endpoint.set(opened.ok_or(ApplicationError::Panic)??).ok();
         }

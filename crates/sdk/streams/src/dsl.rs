@@ -21,7 +21,7 @@ pub use stream::Stream;
 pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
-use crate::forwarding::{Downstream, OperatorFn, Record};
+use crate::record_forwarding::{Downstream, OperatorFn, Record};
 use crate::serdes::{BadData, Data, Field};
 use crate::store::StoreOptions;
 use crate::task_state::{SinkId, StoreId};

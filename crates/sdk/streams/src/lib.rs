@@ -33,7 +33,7 @@
 
 mod application;
 mod dsl;
-mod forwarding;
+mod record_forwarding;
 mod serdes;
 mod store;
 mod task;
@@ -50,7 +50,7 @@ pub use dsl::{
     Cogrouped, CogroupedSessions, CogroupedWindows, Context, GlobalTable, Grouped, GroupedSessions,
     GroupedTable, GroupedWindows, ProcessError, Processor, Stream, Table, Topology, TopologyError,
 };
-pub use forwarding::Record;
+pub use record_forwarding::Record;
 pub use serdes::{BadData, Data, Field, Json, Registered};
 pub use task_state::Counts;
 pub use test_driver::{TestDriver, TestTopic};

@@ -25,7 +25,8 @@ use std::collections::BTreeMap;
 /// scan. No real key starts with 64 `0xff` bytes.
 pub(crate) const KEYS_END: &[u8] = &[u8::MAX; 64];
 
-/// The approximate memory overhead per key, in bytes.
+/// The approximate bytes of memory that a state store needs per entry, in addition to the heap
+/// allocations of its key and value.
 const SLOT_BYTES: usize = 144;
 
 /// Store changes that are not on disk yet.
@@ -56,7 +57,7 @@ pub(crate) struct Changed {
     pub(crate) now: Option<Entry>,
 }
 
-/// Whether entries stay in memory after they are written to disk.
+/// Whether a state store's entries stay in memory after they are written to disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AfterSave {
     InMemoryToo,
@@ -91,13 +92,14 @@ pub(crate) struct Store {
     by_time: BTreeMap<i64, Vec<Raw>>,
     counters: Counters,
     counters_before: Counters,
-    /// The approximate memory use, in bytes.
+    /// The approximate memory use of the state store's in-memory entries, in bytes.
     bytes: usize,
     keyspace: Option<Keyspace>,
     /// Whether some of the state store's entries are not in memory and exist only on disk.
     is_partly_out: bool,
-    /// Restored changelog records that wait to be written to disk. Used instead of the in-memory
-    /// map while all of the state store's entries are on disk.
+    /// Changelog records that were read during a restore and wait to be written to disk. While all
+    /// of the state store's entries are on disk, restored records go here instead of into its
+    /// in-memory map.
     run: RestoreBuffer,
 }
 
@@ -118,12 +120,13 @@ impl Store {
         }
     }
 
-    /// Returns the store's on-disk storage (keyspace), or `None` if all entries are in memory.
+    /// Returns the state store's on-disk storage if some entries exist only there. Returns `None`
+    /// if all entries are in memory.
     fn out(&self) -> Option<&Keyspace> {
         self.keyspace.as_ref().filter(|_| self.is_partly_out)
     }
 
-    /// Loads `key` into memory if it is only on disk.
+    /// Loads the state store's entry for `key` into memory, if the entry is only on disk.
     fn fetch(&mut self, key: &[u8]) -> Result<(), DiskError> {
         if let Some(keyspace) = self.out()
             && self.slots.get(key).is_none()
@@ -280,8 +283,8 @@ impl Store {
         self.set(key, entry, false);
     }
 
-    /// Sets the entry of `key`, or deletes it if `entry` is `None`. If `is_change` is false, the
-    /// update counts as already committed.
+    /// Sets the state store's entry for `key`, or deletes it if `entry` is `None`. If `is_change`
+    /// is false, the update counts as already committed, so a rollback does not undo it.
     fn set(&mut self, key: &[u8], entry: Option<Entry>, is_change: bool) {
         let time = entry.as_ref().and_then(|new| self.shape.kind.time_of(key, new.time));
         let new_size = size(key, entry.as_ref());
@@ -336,8 +339,8 @@ impl Store {
         retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
     }
 
-    /// Advances the largest record timestamp that the state store's operator has seen to `time`, if
-    /// `time` is later. Returns that largest timestamp as `(before, after)`.
+    /// Records that the state store's operator has seen a record with the timestamp `time`. Returns
+    /// the largest timestamp seen so far, before and after this call.
     pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
         let before = self.counters.seen;
         self.counters.seen = before.max(time);
@@ -477,7 +480,8 @@ impl Store {
         self.counters = self.counters_before;
     }
 
-    /// The approximate memory use, in bytes.
+    /// The approximate memory use of the state store, in bytes, including buffered changelog
+    /// records.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.run.bytes()
     }
@@ -549,8 +553,8 @@ impl Store {
         Some((keyspace, Changes::Sorted(changes), counters))
     }
 
-    /// Evicts from memory the entries that are saved on disk and have not been used since the last
-    /// call.
+    /// Evicts the state store's idle entries from memory. An entry is idle if it is saved on disk
+    /// and has not been used since the previous call.
     pub(crate) fn shrink(&mut self) {
         if self.keyspace.is_none() {
             return;
@@ -579,7 +583,8 @@ impl Store {
     }
 }
 
-/// The approximate memory use of a key and its entry. Up to 23 bytes are stored inline.
+/// Estimates the bytes of memory that a state store uses for one key and its entry. A key or value
+/// of up to 23 bytes is stored inline and needs no heap allocation.
 fn size(key: &[u8], entry: Option<&Entry>) -> usize {
     let heap = |length: usize| if length > 23 { length + 16 } else { 0 };
     SLOT_BYTES + heap(key.len()) + entry.map_or(0, |entry| heap(entry.value.len()))

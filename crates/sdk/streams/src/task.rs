@@ -57,7 +57,9 @@ impl Task {
         self.ahead_max = millis(ahead_max);
     }
 
-    /// Returns the reason to dead-letter a record with this timestamp, if there is one.
+    /// Checks an input record's timestamp. If it is out of range, or too far ahead of the
+    /// wall-clock time `wall_ms`, returns the error message with which the record goes to the
+    /// dead-letter topic.
     pub(crate) fn timestamp_error(&self, timestamp: i64, wall_ms: i64) -> Option<String> {
         if !(0..=TIMESTAMP_MAX).contains(&timestamp) {
             return Some(format!("the record timestamp {timestamp} is negative"));

@@ -101,11 +101,11 @@ pub(crate) struct OutputRecord {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Counts {
-    /// Records read from input topics.
+    /// The number of records read from input topics.
     pub read: u64,
-    /// Records dropped from a window because it had already closed.
+    /// The number of records that were dropped from a window because it had already closed.
     pub late: u64,
-    /// Records that failed processing and went to the dead-letter topic.
+    /// The number of records that failed processing and went to the dead-letter topic.
     pub dead: u64,
 }
 
@@ -153,7 +153,8 @@ pub(crate) struct State {
     /// The number of records that each operator has forwarded since these counts were last added to
     /// the process's metrics, by topology node index.
     pub(crate) steps: Vec<u64>,
-    /// Whether the current record has already been dead-lettered as late.
+    /// Whether the stream task has already sent its current input record to the dead-letter topic
+    /// for arriving after its window closed.
     is_late: bool,
     /// A reusable serialization buffer.
     scratch: Vec<u8>,
@@ -183,7 +184,8 @@ impl State {
         }
     }
 
-    /// Makes the input record `source` the record that the task is processing.
+    /// Sets `source` as the input record that the stream task is now processing, and counts it as
+    /// read.
     pub(crate) fn take(&mut self, source: Source) {
         self.source = Some(source);
         self.counts.read += 1;
@@ -202,7 +204,7 @@ impl State {
         &mut self.stores[id.0]
     }
 
-    /// Serializes a key or value.
+    /// Serializes a key or value for a state store.
     pub(crate) fn raw(&mut self, data: &impl Data) -> Result<Raw, BadData> {
         self.scratch.clear();
         data.write(&mut self.scratch)?;

@@ -34,7 +34,7 @@ pub struct TestDriver {
     task: Task,
     globals: Arc<Globals>,
     wall_ms: i64,
-    /// The offset that the next record of each topic will get.
+    /// For each topic of the test driver, the offset that its next record will get.
     offsets: BTreeMap<Topic, i64>,
     /// The output records that the test has not read yet, by topic. The key `None` holds the
     /// dead-letter records.

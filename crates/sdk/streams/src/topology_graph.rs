@@ -3,7 +3,7 @@
 //! Operators that forward records to each other or read the same topic form a subtopology, which
 //! has one task per input partition. A repartition topic separates two subtopologies.
 
-use crate::forwarding::OperatorResult;
+use crate::record_forwarding::OperatorResult;
 use crate::serdes::{BadData, Data, encode};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use crate::task_state::{GlobalId, SinkId, State, StoreId};
@@ -86,7 +86,7 @@ pub(crate) struct Types {
     pub(crate) fit: fn(&[u8], &[u8]) -> Result<bool, BadData>,
     pub(crate) key: fn(&[u8]) -> Result<Value, BadData>,
     pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
-    /// Serializes a key given as JSON.
+    /// The function that converts a state store key from JSON to its serialized bytes.
     pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
 }
 

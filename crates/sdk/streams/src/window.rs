@@ -76,7 +76,7 @@ pub enum Windows {
     /// Sliding time windows: there is one window for each distinct set of records whose timestamps
     /// are at most `difference` apart.
     Sliding {
-        /// The maximum time between two records in a window.
+        /// The maximum difference between the timestamps of two records in the same sliding window.
         difference: Duration,
         /// How long after a window's end late records are accepted.
         grace: Duration,
@@ -106,7 +106,8 @@ pub struct JoinWindows {
     pub grace: Duration,
 }
 
-/// The dimensions of tumbling or hopping time windows, in milliseconds.
+/// The size, advance interval and grace period of tumbling or hopping time windows, in
+/// milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fixed {
     pub(crate) size: i64,

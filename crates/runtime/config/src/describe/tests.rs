@@ -1,7 +1,7 @@
 //! Tests of DescribeConfigs entries.
 
 use super::*;
-use crate::layers::validate_broker_override;
+use crate::layered_broker_config::validate_broker_override;
 use crate::properties::Properties;
 
 fn layers(more: &str) -> BrokerLayers {

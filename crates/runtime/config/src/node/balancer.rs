@@ -39,8 +39,8 @@ pub struct BalancerConfig {
     /// How far a broker may deviate from its even share of disk use or leaders before the balancer
     /// acts, in percent.
     pub tolerance_percent: u8,
-    /// The difference in disk use between two brokers, in bytes, that is too small for the balancer
-    /// to move a replica.
+    /// `keld.balancer.min.bytes`: the balancer ignores differences in disk use between two brokers
+    /// that are smaller than this many bytes.
     pub bytes_min: u64,
     /// The upper limit of the replication throttle with which the balancer copies replicas, in
     /// bytes per second per receiving broker.

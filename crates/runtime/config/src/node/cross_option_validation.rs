@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::listeners::require;
 use super::replication::{RACK_AWARE_SELECTOR, REPLICA_SELECTOR, is_rack_aware};
 use super::roles::ProcessRoles;
-use super::sections::{
+use super::subsystem_settings::{
     CONSUMER_ASSIGNORS, GROUP_RANGES, LISTENER_SOCKET_OPTIONS, STREAMS_ASSIGNOR, assignor,
     bound_names,
 };

@@ -24,8 +24,9 @@ pub struct NodeSecurityConfig {
     /// `connection.failed.authentication.delay.ms`: the delay before the node closes a connection
     /// that failed to authenticate.
     pub failure_delay_ms: i32,
-    /// Whether the node accepts `PLAINTEXT` connections from other hosts only by default, because
-    /// the `listeners` option is not set.
+    /// Whether the node is open to other hosts without the user having asked for it: the
+    /// `listeners` option is not set, and the default listener accepts their `PLAINTEXT`
+    /// connections.
     pub is_open_unasked: bool,
 }
 

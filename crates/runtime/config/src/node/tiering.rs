@@ -89,7 +89,8 @@ pub struct RemoteQuota {
 pub struct RemoteMetadataTopic {
     /// The number of partitions.
     pub partitions: i32,
-    /// The replication factor. `None` selects three, or the number of brokers if that is lower.
+    /// The replication factor of `__remote_log_metadata`. `None` selects three, or the number of
+    /// brokers if that is lower.
     pub replication_factor: Option<i16>,
     /// The `min.insync.replicas` of `__remote_log_metadata`, if set.
     pub min_isr: Option<i16>,

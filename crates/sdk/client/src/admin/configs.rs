@@ -257,8 +257,8 @@ impl Admin {
         Ok(described)
     }
 
-    /// Reads the broker config `name`, one of the hidden configs that a Keld broker returns only
-    /// when they are requested by name.
+    /// Reads a multi-line text report from a Keld broker, which serves it as the hidden broker
+    /// config `name`. DescribeConfigs returns such a config only if it is requested by name.
     ///
     /// The broker responds with one config entry per line of text, and this method returns those
     /// lines. The list is empty if the broker does not know `name`.

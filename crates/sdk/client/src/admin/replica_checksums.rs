@@ -14,7 +14,8 @@ use std::time::Duration;
 /// The last Fetch version that uses topic names instead of IDs.
 const VERSION: i16 = 12;
 
-/// The maximum response size in bytes. A single larger batch is still returned.
+/// The maximum size of a Fetch response, in bytes. The broker still returns a single record batch
+/// that is larger.
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 
 /// The last offset and checksum of a record batch in a replica.

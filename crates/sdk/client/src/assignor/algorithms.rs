@@ -84,9 +84,9 @@ pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> As
     assignment
 }
 
-/// Computes an assignment in which one member gets partition N of all topics that have the same
-/// subscribers. Each member keeps the partition numbers that it already owns, up to an even share.
-/// The remaining numbers go to the least loaded members.
+/// Computes an assignment that keeps co-partitioned topics together: among topics with the same
+/// subscribers, all partitions with the same index go to one member. Each member keeps the indexes
+/// that it already owns, up to an even share. The remaining indexes go to the least loaded members.
 pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let owners = valid_owners(members);
     let mut shared: BTreeMap<Vec<&str>, Vec<&TopicName>> = BTreeMap::new();

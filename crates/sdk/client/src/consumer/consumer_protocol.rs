@@ -76,7 +76,7 @@ struct State {
     left: Option<oneshot::Sender<Result<(), ClientError>>>,
 }
 
-/// The heartbeat task's next step.
+/// The next step of the background task that sends a consumer's group heartbeats.
 enum Action {
     Send(Heartbeat),
     LeaveLostMembership,

@@ -66,8 +66,8 @@ pub(super) struct Fetches {
     in_flight: Mutex<FuturesUnordered<BoxFuture<CompletedFetch>>>,
     /// The offsets requested by each in-flight fetch.
     asked: BTreeMap<FetchSlot, FetchOffsets>,
-    /// The fetches that completed while another fetch was being started, and whose responses have
-    /// not been handled yet.
+    /// Completed fetches whose responses the consumer has not handled yet. They arrived while it
+    /// was starting another fetch.
     returned: VecDeque<CompletedFetch>,
 }
 
@@ -211,7 +211,8 @@ impl Consumer {
         }
     }
 
-    /// Buffers a fetch response for the partitions whose position still matches the fetch offset.
+    /// Buffers the records of a Fetch response. Skips a partition if the consumer's position has
+    /// changed since the request was sent, for example by a seek.
     pub(super) fn handle_response(&mut self, fetched: CompletedFetch) -> Result<(), ClientError> {
         let broker = fetched.slot.broker;
         let all_asked = self.fetches.asked.remove(&fetched.slot).unwrap_or_default();

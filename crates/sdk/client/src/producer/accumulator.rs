@@ -44,9 +44,10 @@ struct Queue {
     /// The producer ID and epoch that the partition's sequence numbers belong to. Set when the
     /// partition's first batch is sent.
     identity: Option<ProducerIdentity>,
-    /// Whether the partition can no longer use its producer ID. If so, it waits for its in-flight
-    /// batches to finish, then switches to a new producer ID and restarts at sequence 0. Other
-    /// partitions keep the old ID, because brokers track sequences per partition.
+    /// Whether the producer can no longer use its current producer ID for this partition. If so, it
+    /// waits for the partition's in-flight batches to finish, then switches to a new ID and
+    /// restarts at sequence 0. Other partitions keep the old ID, because brokers track sequences
+    /// per partition.
     is_identity_lost: bool,
     next_sequence: i32,
     /// The base sequence and record count of permanently failed batches, which leave sequence gaps.
@@ -73,7 +74,8 @@ pub(super) struct Accumulator {
     incomplete: Incomplete,
     next_id: u64,
     flush_until: u64,
-    /// The newest producer ID and epoch. Partitions already in use may have an older one.
+    /// The producer's newest ID and epoch. Partitions to which it has already sent batches may
+    /// still use older ones.
     identity: Option<ProducerIdentity>,
     /// The state of the current transaction. `None` until a transactional producer begins its first
     /// transaction.
@@ -620,8 +622,9 @@ impl Queue {
         self.closed.insert(place, batch);
     }
 
-    /// Renumbers the partition's queued batches to close the sequence gaps that failed batches
-    /// left, and resumes sending. Call only when none of the partition's batches is in flight.
+    /// Resumes sending to a partition after a failure. Batches that failed permanently leave gaps
+    /// in the sequence numbers, so this first renumbers the queued batches to close them. Call only
+    /// when none of the partition's batches is in flight.
     fn resume(&mut self) {
         self.is_holding = false;
         let mut gaps = std::mem::take(&mut self.gaps);

@@ -20,8 +20,8 @@ pub(super) struct OpenBatch {
     pub(super) core: BatchCore,
 }
 
-/// The IDs of the producer's batches that are neither acknowledged nor failed. Each ID maps to the
-/// number of such batches, because the halves of a split batch share an ID.
+/// The producer's incomplete batches: those that have neither been acknowledged nor failed. Maps
+/// each batch ID to a count, because the two halves of a split batch share one ID.
 #[derive(Debug, Default)]
 pub(super) struct Incomplete(BTreeMap<u64, usize>);
 
@@ -48,8 +48,8 @@ impl Incomplete {
     }
 }
 
-/// The state that a producer batch has both while it still accepts records and after it has been
-/// closed for sending.
+/// The fields that open and closed producer batches have in common. A batch is open while it
+/// accepts records, and closed once it is queued for sending.
 #[derive(Debug)]
 pub(super) struct BatchCore {
     pub(super) id: u64,

@@ -21,9 +21,9 @@ pub struct Delivery {
     /// The record's index in its batch.
     place: usize,
     timestamp: i64,
-    /// The position of this future's waker in the batch's list of wakers, once it is registered, as
-    /// `(results, index)`. `index` is valid only while the batch still has exactly `results`
-    /// delivery results.
+    /// Where this `Delivery` future has registered its waker, as `(results, index)`. `index` is the
+    /// position in the batch's list of wakers. `results` is the number of delivery results that the
+    /// batch had at that time. Each new result empties the list, which invalidates `index`.
     waits: Option<(usize, usize)>,
 }
 
@@ -49,7 +49,8 @@ impl Future for Delivery {
     }
 }
 
-/// Whether consecutive records of a producer batch were written or failed.
+/// The outcome of sending a producer batch, or one part of a split batch: its records were written,
+/// or they failed.
 #[derive(Debug)]
 pub(super) enum DeliveryResult {
     /// The records were written starting at `base_offset`. `log_append_time` is the broker's
@@ -122,19 +123,20 @@ impl Promise {
         Delivery { results: Arc::clone(&self.results), place, timestamp, waits: None }
     }
 
-    /// The number of records whose `Delivery` futures this promise completes.
+    /// The number of produced records whose `Delivery` futures this handle completes.
     pub(super) fn count(&self) -> usize {
         self.records.len()
     }
 
-    /// Returns the index of the first record whose delivery this promise reports. The index refers
-    /// to the original batch, before any split.
+    /// Returns the index of the first record whose `Delivery` future this handle completes. If the
+    /// batch has been split, the index still refers to the original batch.
     pub(super) fn first(&self) -> usize {
         self.records.start
     }
 
-    /// Splits this promise when its batch is split. `self` goes on to report the delivery of the
-    /// first `count` records, and the returned promise reports the rest.
+    /// Splits this handle, which completes the `Delivery` futures of a batch's records, when the
+    /// batch is split. `self` keeps the first `count` records, and the returned handle takes the
+    /// rest.
     pub(super) fn split_off(&mut self, count: usize) -> Self {
         let middle = self.records.end.min(self.records.start + count);
         let rest = middle..self.records.end;
@@ -142,7 +144,8 @@ impl Promise {
         Self { results: Arc::clone(&self.results), records: rest }
     }
 
-    /// Resolves the `Delivery` futures of this promise's records with `result`.
+    /// Completes the `Delivery` futures of a batch's records with `result`, which says whether the
+    /// records were written.
     pub(super) fn keep(mut self, result: DeliveryResult) {
         self.settle(result);
     }

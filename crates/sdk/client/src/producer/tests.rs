@@ -106,8 +106,8 @@ fn nothing_passes_a_batch_that_waits_to_be_sent_again() {
     assert_eq!(accumulator.take(&tp(0)).map(|batch| batch.attempts()), Some(2));
 }
 
-/// Checks that a batch keeps its sequence number if it reached the broker before an earlier batch,
-/// as requests on two connections can.
+/// Checks that a batch keeps its sequence number if it reaches the broker before a batch that was
+/// sent earlier. This can happen if the two requests use different connections.
 #[test]
 fn a_batch_that_overtook_another_keeps_its_sequence() {
     let config = ProducerConfig { idempotence: true, ..config() };

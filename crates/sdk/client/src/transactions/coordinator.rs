@@ -65,9 +65,9 @@ impl Coordinator {
         }
     }
 
-    /// Requests a producer ID and epoch with InitProducerId. `known` is the producer's current ID
-    /// and epoch, if it has them, and the producer then gets its next epoch (KIP-360). If `known`
-    /// is `None`, the request fences other producers with the same transactional ID.
+    /// Requests a producer ID and epoch with InitProducerId. A producer that already has an ID and
+    /// epoch passes them as `known`, and gets the next epoch (KIP-360). If `known` is `None`, the
+    /// request fences other producers with the same transactional ID.
     pub(super) async fn init_producer_id(
         &self,
         known: Option<ProducerIdentity>,

@@ -27,7 +27,8 @@ fn world(seed: u64, count: i64) -> (Simulation, FakeBroker, Process, Process) {
     (simulation, broker, process, client)
 }
 
-/// Appends batches of three until the partition has `count` records.
+/// Appends batches of three records to a partition of the fake broker, until it has at least
+/// `count` records.
 fn fill(broker: &FakeBroker, partition: i32, count: i64) {
     let mut state = broker.state();
     let log = state.logs.entry(("t".to_owned(), partition)).or_default();
@@ -256,8 +257,8 @@ fn damage_is_an_error_after_what_came_before_it() {
         .expect("works");
 }
 
-/// Measures how long a consumer takes to read 300 records from partition 0 when it is assigned the
-/// partitions `partitions`.
+/// Assigns `partitions` to a consumer, and measures how long it takes to read the 300 records of
+/// partition 0. The other partitions are empty.
 fn time_to_read(partitions: &'static [i32]) -> Duration {
     let (simulation, broker, _server, process) = world(8, 0);
     fill(&broker, 0, 300);
@@ -281,8 +282,9 @@ fn a_busy_partition_is_read_as_fast_beside_a_quiet_one() {
     assert!(beside < alone * 2, "{beside:?} instead of {alone:?}");
 }
 
-/// Measures how long the consumer takes to read a partition while the broker is delaying an earlier
-/// fetch. The callback `wanted_anew` starts the read, by resuming the partition or seeking in it.
+/// Measures how long the consumer takes to get a partition's records while an earlier Fetch request
+/// is still waiting at the broker. The callback `wanted_anew` makes the consumer need those
+/// records, by resuming the partition or seeking in it.
 fn time_behind_a_held_fetch(wanted_anew: fn(&mut Consumer) -> Result<(), ClientError>) -> Duration {
     let (simulation, broker, _server, process) = world(9, 30);
     let env = process.env().clone();

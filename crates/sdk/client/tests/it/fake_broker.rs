@@ -52,7 +52,7 @@ pub(crate) enum Fault {
     WriteAndCut,
     /// The fake broker writes nothing and closes the connection without responding.
     Cut,
-    /// Delays the request, then handles it normally.
+    /// The fake broker waits for this long, then handles the request normally.
     Delay(Duration),
 }
 
@@ -156,7 +156,8 @@ impl FakeBroker {
         (broker, process)
     }
 
-    /// Starts the same broker, with its state, on another process.
+    /// Starts this fake broker on the simulated process `process`. The broker keeps its existing
+    /// state, as after a restart.
     pub(crate) fn start_on(&self, process: &Process) {
         let (served, env) = (self.clone(), process.env().clone());
         process.env().spawn.spawn("fake broker", Box::pin(served.listen(env)));
@@ -204,7 +205,8 @@ impl FakeBroker {
         }
     }
 
-    /// Returns the response frame, or `None` to close the connection.
+    /// Handles one request frame in the fake broker. Returns the response frame, or `None` to close
+    /// the connection.
     async fn answer(&self, frame: Bytes, env: &Env) -> Option<Bytes> {
         // An ApiVersions request that is too new has a body this broker does not read.
         let key = i16::from_be_bytes([frame[0], frame[1]]);

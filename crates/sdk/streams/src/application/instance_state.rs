@@ -25,7 +25,7 @@ pub(super) struct StateQuery {
     pub(super) answer: oneshot::Sender<Option<Vec<QueryRow>>>,
 }
 
-/// The keys that a query selects.
+/// The keys of a state store that a query reads.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum KeySelection {
     Key(Vec<u8>),
@@ -78,8 +78,8 @@ pub(super) struct PendingSave {
 }
 
 impl PendingSave {
-    /// Waits until the store changes that are being written to disk no longer occupy memory. Call
-    /// at most once.
+    /// Waits until the background write of a state store's changes has freed the memory that those
+    /// changes occupied. Call at most once.
     pub(super) async fn freed(&mut self) {
         // A dropped sender also means that the memory is released.
         (&mut self.freed).await.ok();
@@ -246,8 +246,9 @@ impl Process {
         self.settings.memory_bytes / 4 * 3 / self.inboxes.len()
     }
 
-    /// Returns the memory in bytes that one stream task may use while it restores its state. The
-    /// budget is divided as if all stateful tasks ran in this process.
+    /// Returns the memory in bytes that one stream task may use while it restores its state. This
+    /// is three quarters of the process's memory budget, divided by the number of stateful tasks in
+    /// the whole application.
     pub(super) fn bytes_per_task(&self) -> usize {
         self.settings.memory_bytes / 4 * 3 / self.layout.stateful_tasks().max(1)
     }

@@ -251,8 +251,8 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> 
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// The state store queries that serialize keys and deserialize results for the public query methods
-/// of `Application`.
+/// Typed state store queries, which serialize the key and deserialize the result. The public query
+/// methods of `Application` call these.
 impl QueryRouter {
     pub(super) async fn get_as<K: Data, V: Data>(
         self,

@@ -142,9 +142,12 @@ impl Restorer {
         Ok(())
     }
 
-    /// Attaches a state store to its on-disk storage (keyspace). Returns the snapshot stored there
-    /// if it is usable for the changelog with the topic ID `topic` and the end offset `end`.
-    /// Otherwise clears the keyspace.
+    /// Opens the on-disk storage of the state store `id`, and returns the snapshot from which its
+    /// restore can continue.
+    ///
+    /// `topic` and `end` are the topic ID and the end offset of the store's changelog. If the
+    /// stored snapshot is not usable with that changelog, the storage is cleared and the result is
+    /// `None`.
     async fn open(
         &mut self,
         id: StoreId,
@@ -203,8 +206,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Writes the restored state store entries to disk. Waits until their memory is released, not
-    /// until they are durable.
+    /// Writes the state store entries that have been restored so far to disk. Returns once they no
+    /// longer occupy memory, which may be before the write is durable.
     async fn save(&mut self) -> Result<(), ApplicationError> {
         let positions = self.consumer.next_offsets();
         for (partition, followed) in &mut self.followed {

@@ -10,15 +10,15 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// How much longer than its windows a window store's changelog topic retains records, as in Kafka
-/// Streams. The margin is needed because topics expire records by wall-clock time, while windows
-/// expire by stream time.
+/// The extra retention of a window store's changelog topic, beyond the store's own retention, as in
+/// Kafka Streams. The margin is needed because topics expire records by wall-clock time, while
+/// windows expire by stream time.
 const CHANGELOG_EXTRA_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Identifies a task: one partition of one subtopology.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct TaskId {
-    /// The subtopology's index.
+    /// The index of the task's subtopology within the application's topology.
     pub(super) place: usize,
     pub(super) partition: i32,
 }
@@ -27,7 +27,7 @@ pub(super) struct TaskId {
 #[derive(Debug)]
 pub(super) struct SubtopologyLayout {
     pub(super) part: Subtopology,
-    /// The number of tasks, one per partition.
+    /// The subtopology's number of stream tasks. There is one task per input partition.
     pub(super) partitions: i32,
     /// The subtopology's input topics. Each entry has the topic as the topology refers to it, its
     /// actual name in the cluster and its partition count.

@@ -42,7 +42,8 @@ const BUSY_POLL_TIMEOUT: Duration = Duration::from_millis(10);
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often state is snapshotted to disk, which shortens the restore after a restart.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// How often the first thread checks that the application's topics still exist.
+/// The interval between checks that the application's topics still exist. Only one worker thread of
+/// each process runs the check.
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of each step in shutting down a worker thread.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +54,7 @@ const TURN_RECORDS: usize = 256;
 /// checks the clock once per `FEW_RECORDS` records.
 const TURN_MAX: Duration = Duration::from_secs(1);
 const FEW_RECORDS: usize = 8;
-/// The consecutive aborted transactions after which the application fails.
+/// The number of consecutive aborted transactions after which the application fails.
 const ABORTS_MAX: u32 = 30;
 
 /// An error in a stream processing thread. The variant says how the thread recovers.
@@ -65,9 +66,9 @@ enum WorkerError {
     /// The worker thread's local state may be inconsistent, so the worker must restart and rejoin
     /// the group as a new member.
     Restart(String),
-    /// The group rejected the worker because its other members run a different topology. Those
-    /// members may already be dead, so the worker keeps retrying until their sessions must have
-    /// expired.
+    /// The group coordinator rejected the worker thread, because the group's other members run a
+    /// different topology. Those members may be dead instances of an older version, so the worker
+    /// retries for long enough that their sessions time out.
     Refused(String),
     /// The on-disk state is corrupt: discard it and restart the worker.
     CorruptState(String),
@@ -137,8 +138,8 @@ struct ActiveTask {
 #[derive(Debug)]
 enum Phase {
     Restoring(oneshot::Receiver<Result<Restored, ApplicationError>>),
-    /// The stream task is processing records. `Counts` holds the task's read, late and
-    /// dead-lettered record counts that have already been added to the process's metrics.
+    /// The stream task is processing records. `Counts` is a copy of the task's record counters from
+    /// when they were last added to the process's metrics.
     Running(Box<Task>, Counts),
 }
 
@@ -174,8 +175,8 @@ pub(super) struct Worker {
     purge_at: Monotonic,
     save_at: Monotonic,
     topic_check_at: Monotonic,
-    /// One of the application's topics that was missing from the cluster at the last periodic
-    /// check.
+    /// A topic of the application that was missing from the cluster at the last periodic check. If
+    /// the next check misses the same topic, the application fails.
     missing: Option<TopicName>,
     tasks: BTreeMap<TaskId, ActiveTask>,
     standbys: BTreeMap<TaskId, Standby>,

@@ -12,7 +12,7 @@
 
 use super::stream::Stream;
 use super::table::Table;
-use crate::forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
+use crate::record_forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
 use crate::serdes::{BadData, Data, encode};
 use crate::store::{Kind, StoreOptions};
 use crate::task_state::State;
@@ -20,8 +20,8 @@ use crate::topology_graph::Log;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// The action that the right table of a foreign-key join must take when it receives a left row's
-/// subscription.
+/// The action that a subscription message requests in a foreign-key join. A row of the left table
+/// sends such a message to the right table, to start or stop following the row that it references.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Instruction {
     /// Subscribe the left row of a foreign-key join to the right row, and respond only if the right
@@ -30,11 +30,11 @@ enum Instruction {
     /// Subscribe the left row of a foreign-key join to the right row, and respond even if the right
     /// row does not exist.
     RespondAlways,
-    /// Remove the left row's subscription to the right row of a foreign-key join, without a
-    /// response.
+    /// Stop sending updates of the right table's row to the subscribed left row of a foreign-key
+    /// join. Send no response.
     Unsubscribe,
-    /// Remove the left row's subscription to the right row of a foreign-key join, and send an empty
-    /// response, which deletes the join result.
+    /// Stop sending updates of the right table's row to the subscribed left row of a foreign-key
+    /// join. Also send an empty response, which deletes that left row's join result.
     UnsubscribeAndRespond,
 }
 

@@ -2,7 +2,7 @@
 
 use super::Topology;
 use super::stream::Stream;
-use crate::forwarding::Record;
+use crate::record_forwarding::Record;
 use crate::serdes::Data;
 use crate::task_state::{Failure, GlobalId, State, StateError};
 use crate::topology_graph::{GlobalPlan, Types};

@@ -4,7 +4,7 @@ use super::Topology;
 use super::stream::Stream;
 use super::table::{Table, emit_rows};
 use super::windowed::{GroupedSessions, GroupedWindows, SessionAggregation, WindowAggregation};
-use crate::forwarding::{Change, Downstream, Record, Update};
+use crate::record_forwarding::{Change, Downstream, Record, Update};
 use crate::serdes::Data;
 use crate::store::{Kind, StoreOptions};
 use crate::task_state::StoreId;
@@ -147,7 +147,8 @@ fn feed<K: Data, V: Data, A: Data>(
     });
 }
 
-/// The shared store into which the streams of a [`Cogrouped`] aggregate.
+/// The destination of a [`Cogrouped`] aggregation: the state store and the downstream operators
+/// that all its input streams share. It aggregates by key, by time window or by session.
 enum CogroupTarget<K, A> {
     Keys(StoreId, Arc<Downstream<Update<K, A>>>),
     Windows(WindowAggregation<K, A>),
@@ -161,9 +162,12 @@ type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 /// into.
 type Connector<'t, K, A> = Box<dyn FnOnce(&CogroupTarget<K, A>, Start<A>) + 't>;
 
-/// One of the streams in a cogroup, as a setup callback. The callback repartitions the stream if
-/// needed, using its argument to name the repartition topic. It returns the stream's last topology
-/// node, and a second callback that connects the stream to the cogroup's state store.
+/// A callback that adds one input stream to a cogroup, which aggregates several streams into one
+/// state store.
+///
+/// The callback repartitions the stream if needed, and its argument names the repartition topic. It
+/// returns the stream's last topology node, and a second callback that connects that node to the
+/// state store.
 type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Connector<'t, K, A>) + 't>;
 
 /// Several grouped streams that update one aggregate per key.

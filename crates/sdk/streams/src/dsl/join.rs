@@ -2,7 +2,7 @@
 
 use super::stream::Stream;
 use super::table::{Row, Table};
-use crate::forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
+use crate::record_forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
 use crate::serdes::Data;
 use crate::store::{Kind, Raw, StoreOptions, window_key};
 use crate::task_state::{State, StateError, StoreId};

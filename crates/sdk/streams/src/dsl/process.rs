@@ -1,7 +1,7 @@
 //! The Processor API: custom operators with a state store and punctuation.
 
 use super::stream::Stream;
-use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record};
+use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record};
 use crate::serdes::{BadData, Data};
 use crate::store::{Entry, KEYS_END, Kind, Raw, StoreOptions};
 use crate::task_state::{Failure, State, StateError, StoreId};

@@ -1,7 +1,7 @@
 //! Streams and their stateless operators.
 
 use super::Topology;
-use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
+use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
 use crate::serdes::{Data, Field};
 use crate::task_state::{Failure, State};
 use crate::topology_graph::{NodeId, Topic};
@@ -20,8 +20,8 @@ pub struct Stream<'t, K, V> {
     is_rekeyed: bool,
 }
 
-/// A new operator's output stream, with the list of downstream operators to which the operator
-/// forwards its records.
+/// The result of adding an operator to a topology: the operator's output stream, and the list of
+/// downstream operators that receive its records.
 type StreamWithDownstream<'t, K, V> = (Stream<'t, K, V>, Arc<Downstream<OperatorFn<K, V>>>);
 
 impl<K, V> Clone for Stream<'_, K, V> {

@@ -1,7 +1,7 @@
 //! Suppression: buffers table updates and emits only the latest per key.
 
 use super::table::{Delta, Row, Table};
-use crate::forwarding::Change;
+use crate::record_forwarding::Change;
 use crate::serdes::Data;
 use crate::store::{Kind, StoreOptions};
 use crate::task_state::State;
@@ -43,9 +43,11 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
 type BufferedChange<V> = (i64, Delta<V>);
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
-    /// Adds an operator that delays each key's table updates by `wait` milliseconds of stream time.
-    /// `since` computes the time at which the delay starts, from the key and the timestamp of its
-    /// first change. If `is_final` is set, deletions are not emitted.
+    /// Adds a suppression operator, which holds back each key's table updates for `wait`
+    /// milliseconds of stream time.
+    ///
+    /// `since` returns the time at which a key's wait starts. It receives the key and the timestamp
+    /// of the key's first buffered change. If `is_final` is set, deletions are not emitted.
     fn hold_back(
         &self,
         name: &str,

@@ -5,7 +5,7 @@
 
 use super::Topology;
 use super::stream::Stream;
-use crate::forwarding::{Change, Downstream, OperatorResult, Record, Update};
+use crate::record_forwarding::{Change, Downstream, OperatorResult, Record, Update};
 use crate::serdes::{BadData, Data, Field, encode};
 use crate::store::{Changed, Entry, Kind, StoreOptions};
 use crate::task_state::{Failure, State, StateError, StoreId};
@@ -221,8 +221,9 @@ fn same(one: &impl Data, other: &impl Data) -> Result<bool, BadData> {
     Ok(encode(one)? == encode(other)?)
 }
 
-/// Registers the callback that emits a state store's changes at each commit (`Updates::Last`), for
-/// a store whose keys are the table's keys.
+/// Registers the callback that forwards a table's changed rows to the downstream operators `out` at
+/// each commit, in the mode `Updates::Last`. The keys in the table's state store `store` must be
+/// the table's own keys, without a window.
 pub(super) fn emit_rows<K: Data, V: Data>(
     topology: &Topology,
     store: StoreId,

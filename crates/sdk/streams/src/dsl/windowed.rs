@@ -6,7 +6,7 @@
 use super::Topology;
 use super::stream::Stream;
 use super::table::{Row, Table, emit_changes};
-use crate::forwarding::{Change, Downstream, OperatorResult, Record, Update};
+use crate::record_forwarding::{Change, Downstream, OperatorResult, Record, Update};
 use crate::serdes::Data;
 use crate::store::{Kind, StoreOptions, window_key, window_of};
 use crate::task_state::{State, StateError, StoreId};
@@ -209,7 +209,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.emit_closed(state, first, closed - self.size)
     }
 
-    /// Adds a record to a window whose current aggregate is `old`.
+    /// Adds `record` to the aggregate of the time window `window`. `old` is the window's stored
+    /// timestamp and aggregate, or `None` for a new window.
     fn update(
         &self,
         state: &mut State,

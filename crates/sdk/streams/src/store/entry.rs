@@ -28,7 +28,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The retention in milliseconds, or `None` if entries never expire.
+    /// How long a state store of this kind retains its entries, in milliseconds. `None` if they
+    /// never expire.
     pub(crate) fn retention(self) -> Option<i64> {
         match self {
             Self::Keys { kept } => kept,
@@ -37,8 +38,9 @@ impl Kind {
         }
     }
 
-    /// Returns the timestamp under which the state store indexes the entry with the key `key` and
-    /// the timestamp `entry`. Returns `None` if the store needs no time index.
+    /// Returns the timestamp by which a state store indexes and expires an entry. For a window or
+    /// session store, it is read from the entry's `key`. Otherwise it is `entry`, the entry's own
+    /// timestamp. Returns `None` for a key-value store without a TTL.
     pub(super) fn time_of(self, key: &[u8], entry: i64) -> Option<i64> {
         match self {
             Self::Keys { kept } => kept.map(|_| entry),

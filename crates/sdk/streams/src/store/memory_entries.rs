@@ -17,7 +17,8 @@ pub(super) struct Slot {
     pub(super) before: Option<Box<CommittedEntry>>,
     /// Whether the key's last committed value has been written to disk.
     pub(super) is_saved: bool,
-    /// Whether the key was accessed since the last eviction pass.
+    /// Whether the key has been read or written since the state store last evicted entries from
+    /// memory.
     pub(super) is_used: bool,
 }
 
@@ -29,8 +30,8 @@ pub(super) enum CommittedEntry {
     Stored,
 }
 
-/// The in-memory map of a store. Stores without range scans use a hash map, with a deterministic
-/// iteration order.
+/// A state store's in-memory entries, by key. A store that needs range scans uses a sorted map.
+/// Other stores use a hash map with a deterministic iteration order.
 #[derive(Debug)]
 pub(super) enum Slots {
     Hashed(IndexMap<Raw, Slot>),

@@ -1,14 +1,16 @@
-//! A buffer for restored records that bypass the in-memory store and go straight to a file.
+//! A buffer for the changelog records that are read while a state store is restored. They bypass
+//! the store's in-memory map and go straight to disk.
 //!
 //! The records are never looked up by key, so they are not hashed. Values are packed into chunks in
-//! their on-disk format, which avoids an allocation per record. The writer thread sorts them.
+//! their on-disk format, which avoids an allocation per record. The thread that writes them to disk
+//! sorts them.
 
 use super::keys::Raw;
 use super::size;
 
-/// The size in bytes of each memory block that buffers restored changelog values. Blocks are small
-/// so that the allocator can place them in the memory that the state store freed when it evicted
-/// its entries.
+/// The size in bytes of each memory block that buffers changelog values during a state restore.
+/// Small blocks let the allocator reuse the memory that the state store freed when it evicted its
+/// entries.
 const CHUNK_BYTES: usize = 32 << 10;
 
 /// The number of restored values that are prefetched into the CPU cache at a time. Prefetching

@@ -66,11 +66,12 @@ fn unwritable(reason: impl fmt::Debug) -> DiskError {
 /// the time they were written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Snapshot {
-    /// The changelog's topic ID, which detects a recreated topic.
+    /// The topic ID of the state store's changelog. If the topic now has another ID, it has been
+    /// recreated and this snapshot is unusable.
     pub(crate) topic: [u8; 16],
-    /// The first changelog offset that the snapshot does not include.
+    /// The first changelog offset that the state store's on-disk snapshot does not include.
     pub(crate) offset: i64,
-    /// When the snapshot was written, in Unix milliseconds.
+    /// When the state store's snapshot was written to disk, in Unix milliseconds.
     pub(crate) wall_ms: i64,
     pub(crate) counters: [i64; 3],
 }
@@ -269,9 +270,9 @@ impl Keyspace {
         time.is_none_or(|time| time >= self.horizon.load(Ordering::Relaxed))
     }
 
-    /// Writes a state store's `changes` to disk, together with `snapshot`, which holds the
-    /// changelog offset that the changes reach. If there are no changes, writes only if the stored
-    /// snapshot is old enough to need a new timestamp.
+    /// Writes a state store's `changes` to disk, together with `snapshot`, which records the
+    /// changelog offset that the data on disk then reflects. With no changes, it writes only to
+    /// refresh the timestamp of an aging snapshot.
     ///
     /// Calls `freed` once the changes have left memory, before syncing. Blocks the thread.
     pub(crate) fn write(
@@ -358,9 +359,9 @@ struct RetentionFilter {
     /// The state store's kind, and the earliest timestamp that has not expired in the store. If
     /// this is `None`, the LSM compaction keeps all entries.
     known: Option<(Kind, i64)>,
-    /// Pauses this LSM compaction while state stores are being restored. The compaction pauses only
-    /// when it reaches its first entry, because until then the storage engine (`fjall`) holds locks
-    /// that writers need.
+    /// The gate at which this LSM compaction waits while state stores are being restored. The
+    /// compaction does not wait until it reaches its first entry, because before that the storage
+    /// engine (`fjall`) holds locks that writers need.
     to_ask: Option<Arc<CompactionGate>>,
 }
 

@@ -106,7 +106,8 @@ fn a_key_that_has_not_changed_for_long_is_forgotten() {
     assert_eq!(keys(&store), [b"c"]);
 }
 
-/// A store under test and the model that it must match.
+/// A state store under test, with plain maps of the current and the committed entries that the
+/// store is expected to hold.
 struct Compared {
     store: Store,
     model: BTreeMap<Vec<u8>, i64>,
@@ -205,7 +206,7 @@ fn a_store_is_the_same_wherever_its_entries_are() {
     }
 }
 
-/// An empty store with an on-disk keyspace.
+/// Creates an empty state store that can write its entries to the on-disk database `state_db`.
 fn with_keyspace(state_db: &StateDb, kind: Kind) -> Store {
     let mut store = Store::new(StoreOptions::new(kind));
     store.open(state_db.keyspace("a-0", kind).expect("a drawer"), None, 0).expect("opens");

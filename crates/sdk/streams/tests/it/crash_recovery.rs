@@ -30,7 +30,8 @@ const PROCESSES_MAX: usize = 3;
 /// run.
 const ORDERS: &str = "KELD_TEST_INSTANCE";
 
-/// A word count. It rekeys records, so it has two subtopologies and a repartition topic.
+/// Builds a word count topology. It changes the record keys, so it has two subtopologies and a
+/// repartition topic.
 fn words(name: &str) -> Topology {
     let topology = Topology::new();
     topology
@@ -42,8 +43,8 @@ fn words(name: &str) -> Topology {
     topology
 }
 
-/// Returns the `Updates` mode of the test application `name`. One of the test's applications emits
-/// every update, and the other only each key's last update before a commit.
+/// Returns how the test application `name` emits table updates. The application `streams` emits
+/// every update. The other one emits only each key's last update, at each commit.
 fn updates(name: &str) -> Updates {
     if name == "streams" { Updates::Each } else { Updates::Last }
 }
@@ -107,7 +108,8 @@ impl Instance {
         kill_process(pid, signal).expect("it lives");
     }
 
-    /// Freezes or resumes the process.
+    /// Freezes the application instance's process with `SIGSTOP`, or resumes it with `SIGCONT` if
+    /// it is frozen.
     fn pause(&mut self) {
         self.is_paused = !self.is_paused;
         self.signal(if self.is_paused { Signal::STOP } else { Signal::CONT });
@@ -128,7 +130,8 @@ impl Drop for Instance {
     }
 }
 
-/// Injects a random fault. No instance may have exited by itself, and at least one keeps running.
+/// Starts, kills, freezes or resumes an application instance, as `random` selects. Always leaves at
+/// least one instance running. Panics if an instance has exited by itself.
 fn inject_fault(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, random: u64) {
     for instance in instances.iter_mut() {
         let ended = instance.child.try_wait().expect("a process");
@@ -145,8 +148,9 @@ fn inject_fault(instances: &mut Vec<Instance>, start: impl Fn() -> Instance, ran
     }
 }
 
-/// Runs the word count application under one group protocol while injecting faults. Stops once it
-/// has run at least `rounds` test rounds and the time `until` has passed.
+/// Runs the word count application while its instances are randomly killed and frozen. `name`
+/// selects the group protocol. The test repeats until it has completed `rounds` rounds and the time
+/// `until` has passed.
 async fn count(
     (env, client, bootstrap): (&Env, &Client, &str),
     (name, folder): (&str, &Path),
@@ -181,8 +185,9 @@ async fn count(
     assert_eq!(told < total, updates == Updates::Last, "{name} told {told} of {total} changes");
 }
 
-/// Runs the word count with the classic and the streams group protocol concurrently. `rounds_done`
-/// counts the test rounds of both runs.
+/// Runs the crash test of the word count application twice, concurrently: with the classic group
+/// protocol and with the streams protocol. `rounds_done` counts the rounds that both runs have
+/// completed.
 fn count_all(bootstrap: String, rounds: u64, seed: u64, rounds_done: Arc<AtomicU64>) {
     let minutes = std::env::var("KELD_TEST_MINUTES")
         .map_or(0, |minutes| minutes.parse::<u64>().expect("a number"));

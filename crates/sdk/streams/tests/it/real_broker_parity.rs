@@ -68,9 +68,9 @@ async fn ends(client: &Client, names: &[String]) -> BTreeMap<String, i64> {
     listed.map(end).collect()
 }
 
-/// Checks that the application `id` has committed offsets up to the end of its input topics, which
-/// are `sources` and its internal repartition topics. A transaction marker at the end of an
-/// internal topic is not counted.
+/// Checks that the stream processing application `id` has consumed all its input, by comparing its
+/// committed offsets with the end offsets. The input is the topics `sources` and the application's
+/// repartition topics. The transaction marker at the end of a repartition topic is ignored.
 async fn check_done(client: &Client, id: &str, sources: &[&str]) -> Result<(), String> {
     let group = GroupId::new(id);
     let read = Admin::new(client.clone()).list_group_offsets(&group, None).await;
@@ -99,8 +99,8 @@ fn topology(name: &str) -> Topology {
     topology
 }
 
-/// A test fixture: a client of the Keld node that holds the input records for all applications
-/// under test, and the runtime for that client.
+/// A test fixture with a client of the test broker, and the runtime that the client runs on. The
+/// broker holds the input records for all applications under test.
 struct Fixture {
     client: Client,
     runtime: OsRuntime,
@@ -118,9 +118,11 @@ impl Fixture {
         self.ask(|client| async move { ends(&client, &["out".to_owned()]).await["out"] })
     }
 
-    /// Runs one application and returns the range of offsets that it wrote to the topic `out`. The
-    /// callback `work` receives an application ID and a wait function, and must run the application
-    /// until that function returns.
+    /// Runs a stream processing application under test, and returns the range of offsets that it
+    /// wrote to the topic `out`.
+    ///
+    /// The callback `work` runs the application. It receives the application ID, and a function
+    /// that blocks until the application has read all its input.
     fn run(&self, side: &str, name: &str, work: impl FnOnce(&str, &dyn Fn())) -> Range<i64> {
         let id = format!("{side}-{}", name.replace(' ', "-"));
         // Global tables commit no offsets.

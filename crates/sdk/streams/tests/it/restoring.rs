@@ -1,4 +1,5 @@
-//! Restoring from a snapshot plus the changelog tail, and from a standby.
+//! Tests of restoring state stores: from a local snapshot plus the newer changelog records, and
+//! from a standby task.
 
 use crate::state_and_queries::{forget_changes, until_there};
 use crate::support::{connect, read_on, reader, start_node, topics, write};

@@ -24,7 +24,8 @@ static SCHEMAS: LazyLock<[Registered; 3]> = LazyLock::new(|| {
     ]
 });
 
-/// An order that is serialized with the test schema that `SCHEMA` selects.
+/// A test record value that represents a shop order. `SCHEMA` selects the Schema Registry schema
+/// with which it is serialized.
 #[derive(Clone)]
 struct Order<const SCHEMA: usize>(Value);
 
@@ -46,7 +47,8 @@ impl<const SCHEMA: usize> Json for Order<SCHEMA> {
     }
 }
 
-/// Returns a test driver for a topology that sums orders, grouped by their `note` field.
+/// Returns a test driver for a topology that groups shop orders by their `note` field and sums
+/// their `id` fields. `SCHEMA` selects the schema with which the orders are serialized.
 fn orders<const SCHEMA: usize>() -> TestDriver {
     let topology = Topology::new();
     topology

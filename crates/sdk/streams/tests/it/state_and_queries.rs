@@ -77,7 +77,8 @@ pub(crate) async fn forget_changes(client: &Client, changelog: &str, partitions:
     assert!(deleted.values().all(|low| low.as_ref().is_ok_and(|low| *low > Offset::ZERO)));
 }
 
-/// Produces more distinct words than fit in the memory budget.
+/// Produces more distinct words than the word count application can keep in memory, so that its
+/// state spills to disk. Adds each word to the expected counts in `written`.
 async fn write_rare(client: &Client, written: &mut BTreeMap<String, u64>) {
     let words: Vec<String> = (0..6_000).map(|number| format!("rare-{number:04}")).collect();
     words.iter().for_each(|word| *written.entry(word.clone()).or_default() += 1);

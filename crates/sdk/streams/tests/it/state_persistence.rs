@@ -1,4 +1,5 @@
-//! State that survives a restart, and topologies that are rejected.
+//! Tests that an application's state stores survive a restart, and that invalid topologies are
+//! rejected.
 
 use crate::support::{connect, read_all, start_node_of, topics, write};
 use keld_client::{Admin, Client, NewTopic, Producer, ProducerConfig, ProducerRecord};
@@ -10,7 +11,8 @@ use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Joins orders with their customers and sums them.
+/// Builds a test topology that joins each order with its customer's name, and also sums the amounts
+/// of all orders.
 fn orders() -> Topology {
     let topology = Topology::new();
     let customers = topology.table::<String, String>("customers");
@@ -26,8 +28,8 @@ fn orders() -> Topology {
     topology
 }
 
-/// Builds a topology that joins two topics that are not co-partitioned, because the test creates
-/// them with different partition counts.
+/// Builds a topology that joins two topics. The test creates them with different partition counts,
+/// so that they are not co-partitioned.
 fn uneven() -> Topology {
     let topology = Topology::new();
     let (one, other) = (topology.stream::<String, i64>("orders"), topology.stream("odd"));
@@ -55,7 +57,7 @@ fn start(id: &str, topology: Topology, bootstrap: &str) -> Result<Application, S
     Application::start(topology, settings).map_err(|error| error.to_string())
 }
 
-/// Produces one record per timestamp, all with the same key.
+/// Produces one record for each `(timestamp, value)` pair in `visits`, all with the same key.
 async fn visit(client: &Client, visits: &[(i64, &'static str)]) {
     let producer = Producer::new(client, ProducerConfig::default()).expect("good settings");
     for (timestamp, value) in visits {

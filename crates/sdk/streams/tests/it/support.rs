@@ -102,7 +102,8 @@ pub(crate) async fn write(client: &Client, topic: &str, records: &[(&str, &[u8])
     producer.close(Duration::from_secs(30)).await.expect("written");
 }
 
-/// Produces two-word lines and counts each word in `written`.
+/// Produces `count` lines of two words each to `topic`, as input for the word count application.
+/// Adds each word to the expected counts in `written`.
 pub(crate) async fn write_lines(
     client: &Client,
     topic: &str,
@@ -121,8 +122,8 @@ pub(crate) async fn write_lines(
     producer.close(RECORD_TIMEOUT).await.expect("written");
 }
 
-/// Consumes the word count's output until the counts of all words sum to `total`. Asserts that each
-/// update increases its word's count by exactly one.
+/// Consumes the output of the word count application into `counted`, until the counts of all words
+/// sum to `total`. Asserts that each update increases its word's count by exactly one.
 pub(crate) async fn read_on(
     consumer: &mut Consumer,
     counted: &mut BTreeMap<String, u64>,

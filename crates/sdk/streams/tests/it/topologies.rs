@@ -42,7 +42,7 @@ fn b(it: &Topology) -> Stream<'_, String, String> {
     it.stream("b")
 }
 
-/// A stream that keeps null keys and values.
+/// Reads `topic` as a stream of strings in which both keys and values may be null.
 fn raw<'t>(it: &'t Topology, topic: &str) -> Stream<'t, Text, Text> {
     it.stream(topic)
 }
@@ -52,7 +52,7 @@ fn valued<'t>(it: &'t Topology, topic: &str) -> Stream<'t, (), String> {
     it.stream(topic)
 }
 
-/// Formats a nullable string as Java does.
+/// Returns the string, or the text `null` if there is none, as Java prints it.
 fn java(text: &Text) -> &str {
     text.as_deref().unwrap_or("null")
 }

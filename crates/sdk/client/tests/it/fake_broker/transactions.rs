@@ -17,7 +17,7 @@ use keld_wire::messages::{
 use keld_wire::{Request, Response};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The producer id of every transaction.
+/// The producer ID that the fake transaction coordinator gives to every producer.
 const PRODUCER: i64 = 7;
 
 #[derive(Debug)]
@@ -79,7 +79,8 @@ impl Transactions {
 }
 
 impl State {
-    /// Writes the markers of the open transaction.
+    /// Ends the fake broker's open transaction by writing a commit or abort marker to each of its
+    /// partitions.
     fn end_transaction(&mut self, committed: bool) {
         let transactions = &mut self.transactions;
         for place in std::mem::take(&mut transactions.open) {

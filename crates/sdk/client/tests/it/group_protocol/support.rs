@@ -21,7 +21,8 @@ pub(super) const FAST_HEARTBEATS: [(&str, &str); 5] = [
     ("group.consumer.session.timeout.ms", "600000"),
 ];
 
-/// Repeats `is_true` until it holds. Each call must await a poll or a response from a broker.
+/// Calls `is_true` until it returns `true`, and panics with the message `what` on a timeout. The
+/// loop does not sleep, so `is_true` must itself wait, for example by polling a consumer.
 pub(super) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
     let wait = async { while !is_true().await {} };
     assert!(tokio::time::timeout(TIMEOUT, wait).await.is_ok(), "{what}: not within {TIMEOUT:?}");

@@ -15,19 +15,20 @@ const WAITING_MAX: usize = 5_000;
 pub(super) struct Input {
     pub(super) partition: TopicPartition,
     topic: Topic,
-    /// The indexes of the source nodes that read the topic.
+    /// The indexes of the topology's source nodes that read this input partition's topic.
     readers: Vec<usize>,
     queue: VecDeque<ConsumerRecord>,
-    /// The offset after the last processed record.
+    /// The offset after the last record that the stream task has processed from this input
+    /// partition.
     next: Offset,
     committed: Offset,
-    /// Whether this application instance has not committed an offset for the partition since it
-    /// took over the stream task. The instance publishes its HTTP query address in the committed
-    /// offset's metadata, so other instances cannot find it before that first commit.
+    /// Whether this application instance has yet to commit an offset for the partition after taking
+    /// over the stream task. The commit matters because its metadata publishes the instance's HTTP
+    /// address, which other instances need to forward state queries to it.
     is_new: bool,
     /// The input partition's end offset when the stream task started. The task waits for the
-    /// records up to this offset, so that a table is loaded before the records of a stream that
-    /// joins it are processed.
+    /// records up to this offset. In a stream-table join, this ensures that the table is loaded
+    /// before the stream's records are processed.
     until: Offset,
     is_paused: bool,
 }
@@ -83,9 +84,9 @@ impl Inputs {
         self.all.iter().all(|input| input.queue.is_empty())
     }
 
-    /// Ends the stream task's wait for each input partition that has caught up. A partition has
-    /// caught up once the consumer's `position` in it reaches the end offset that it had when the
-    /// task started.
+    /// Marks the stream task's input partitions that have caught up, so that the task stops waiting
+    /// for their records. A partition has caught up once the consumer has read all the records that
+    /// existed when the task started. `position` returns the consumer's position in a partition.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
         for input in self.all.iter_mut().filter(|input| input.until > Offset::ZERO) {
             if position(&input.partition).is_some_and(|position| position >= input.until) {

@@ -26,8 +26,8 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(super) enum Membership {
-    /// The worker uses the classic group protocol, so its consumer is itself the group member and
-    /// no separate member is needed.
+    /// The worker thread uses the classic group protocol. Its consumer handles the group
+    /// membership, so this variant needs no state.
     Classic,
     Streams(StreamsMember),
 }

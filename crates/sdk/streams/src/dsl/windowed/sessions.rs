@@ -4,7 +4,7 @@ use super::super::Topology;
 use super::super::stream::Stream;
 use super::super::table::{Row, Table};
 use super::Results;
-use crate::forwarding::{Change, OperatorResult, Record};
+use crate::record_forwarding::{Change, OperatorResult, Record};
 use crate::serdes::Data;
 use crate::store::{Kind, Raw, StoreOptions, session_key, session_of};
 use crate::task_state::{State, StateError, StoreId};
@@ -198,7 +198,7 @@ fn joined(
     Ok(found.collect())
 }
 
-/// Emits the final results of the sessions that end in `first..=last`.
+/// Emits the final aggregate of each session window whose end timestamp is in `first..=last`.
 fn emit_closed<K: Data, A: Data>(
     state: &mut State,
     store: StoreId,

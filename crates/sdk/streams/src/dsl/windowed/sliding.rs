@@ -6,27 +6,30 @@
 //! order match Kafka Streams.
 
 use super::WindowOperator;
-use crate::forwarding::{OperatorResult, Record};
+use crate::record_forwarding::{OperatorResult, Record};
 use crate::serdes::Data;
 use crate::store::{Entry, window_key};
 use crate::task_state::{State, StateError};
 use crate::window::Window;
 
-/// The value of a sliding window: the timestamp of its latest record, and its aggregate.
+/// The stored state of one sliding window, as `(timestamp of its latest record, aggregate)`.
 type Sum<A> = (i64, A);
 
-/// The key's stored sliding windows near a new record's timestamp, and the timestamp of the key's
-/// previous record. A sliding window aggregation needs both to add the record.
+/// The stored data that a sliding window aggregation looks up before it adds a record: the nearby
+/// windows of the record's key, and the timestamp of that key's previous record.
 struct Neighbours<A> {
-    /// The start times of the key's existing sliding windows around the new record.
+    /// The start times of the sliding windows that already exist near the record that is being
+    /// aggregated, for that record's key.
     starts: Vec<i64>,
-    /// The timestamp of the record of the same key that precedes the new record in time.
+    /// The timestamp of the latest earlier record that has the same key as the record being added
+    /// to the sliding windows.
     previous: Option<i64>,
-    /// The aggregate of the last sliding window that ended before the new record. The new window
-    /// that ends at the record starts from this aggregate.
+    /// The timestamp and aggregate of the last sliding window that ends before the record being
+    /// added. That record opens a new window that ends at its own timestamp, and the new window
+    /// starts with this aggregate.
     left: Option<Sum<A>>,
-    /// The value of the latest sliding window that contains the new record. It is the initial
-    /// aggregate of the window that starts just after the new record.
+    /// The timestamp and aggregate of the latest sliding window that contains the record being
+    /// added. If a new window opens just after that record, it starts with this aggregate.
     right: Option<Sum<A>>,
 }
 
@@ -109,9 +112,9 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.begin_after(state, taken, near.right.filter(|_| !has_right))
     }
 
-    /// Adds a record whose timestamp is less than the window size to a sliding window aggregation.
-    /// The window that ends at such a record would start before the Unix epoch, so all these
-    /// records share the window that starts at 0.
+    /// Adds a record to a sliding window aggregation, in the special case that its timestamp is
+    /// less than the window size. A window normally ends at each record, but this one would start
+    /// before the Unix epoch. All such records therefore share the window that starts at time 0.
     fn slide_early(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> OperatorResult {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };

@@ -90,8 +90,9 @@ fn section<'a>(text: &mut String, title: &str, rows: impl Iterator<Item = &'a De
     }
 }
 
-/// Returns the sentence for the configuration reference that says which broker option provides the
-/// default of the topic or group option `row`. The string is empty if no broker option does.
+/// Returns a sentence for the generated config documentation, such as "Default from the broker's
+/// `log.retention.ms`." It names the broker option that provides the default of the topic or group
+/// option `row`. Returns an empty string if there is no such broker option.
 fn follows(row: &Definition) -> String {
     let broker = match row.scope {
         Scope::Topic => topic_synonyms(row.name).first().map(|(name, _)| *name),

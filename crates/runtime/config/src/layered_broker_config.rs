@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster_link::{is_of_link, validate_links};
 use crate::config_providers::{is_provider_option, refers_to_provider};
 use crate::definition::{Definition, Scope, UpdateMode};
 use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
-use crate::link::{is_of_link, validate_links};
 use crate::node::{NodeConfig, with_node_id};
 use crate::parsed_values::Parsed;
 use crate::properties::Properties;

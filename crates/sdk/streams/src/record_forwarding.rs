@@ -66,8 +66,8 @@ pub(crate) type Update<K, V> =
 /// The operators that receive one operator's output, in the order in which they were added. The
 /// list cannot change after the first record.
 pub(crate) struct Downstream<S: ?Sized> {
-    /// The topology node index of the upstream operator that forwards records to this list of
-    /// downstream operators. Metrics count the forwarded records under this index.
+    /// The index, in the topology, of the operator whose output goes to these downstream operators.
+    /// Metrics count the forwarded records under this index.
     place: usize,
     adding: Mutex<Vec<Arc<S>>>,
     steps: OnceLock<Box<[Arc<S>]>>,

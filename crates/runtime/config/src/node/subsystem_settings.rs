@@ -272,11 +272,12 @@ impl RequestLimits {
 /// group may set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupRange {
-    /// The option's value for groups that do not set their own.
+    /// The broker's default for this group config option. It applies to groups that do not override
+    /// it.
     pub default: i32,
-    /// The smallest value that an individual group may set for the option.
+    /// The smallest value to which a group may override this group config option.
     pub min: i32,
-    /// The largest value that an individual group may set for the option.
+    /// The largest value to which a group may override this group config option.
     pub max: i32,
 }
 
@@ -373,9 +374,10 @@ impl ConsumerGroupDefaults {
     }
 }
 
-/// The numeric group options whose values the broker limits to a minimum and a maximum. Each entry
-/// holds the group option's name, then the prefix and the suffix from which the names of the broker
-/// options for those limits are built.
+/// The numeric group options for which the broker's configuration sets a minimum and a maximum.
+/// Each entry is `(group option, prefix, suffix)`. The broker options for the limits are normally
+/// named `<prefix>min.<suffix>` and `<prefix>max.<suffix>`, such as
+/// `group.consumer.min.session.timeout.ms`.
 pub(crate) const GROUP_RANGES: [(&str, &str, &str); 16] = [
     ("consumer.session.timeout.ms", "group.consumer.", "session.timeout.ms"),
     ("consumer.heartbeat.interval.ms", "group.consumer.", "heartbeat.interval.ms"),
@@ -516,8 +518,8 @@ pub struct TransactionConfig {
     /// Whether a partition leader asks the transaction coordinator to confirm that the partition is
     /// part of the transaction, before it appends the transaction's first batch.
     pub partition_verification_enable: bool,
-    /// How long a transactional request waits for the producer's previous transaction to complete,
-    /// in milliseconds. After that, the client must retry.
+    /// How long the broker holds a request of a new transaction while the same producer's previous
+    /// transaction is still completing, in milliseconds. After that, the client must retry.
     pub retry_backoff_max_ms: i32,
 }
 
@@ -575,9 +577,9 @@ pub struct ShareConfig {
     pub initialize_retry_interval_ms: i32,
     /// The maximum number of share sessions.
     pub max_share_sessions: i32,
-    /// Whether a missing dead-letter topic is created on first use.
+    /// Whether a share group's dead-letter topic is created on first use if it does not exist.
     pub dead_letters_auto_create: bool,
-    /// The required name prefix of dead-letter topics.
+    /// The prefix with which the name of a share group's dead-letter topic must start.
     pub dead_letters_prefix: String,
 }
 
@@ -631,7 +633,7 @@ impl ConsoleConfig {
 /// The address and TLS options of an HTTP listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HttpListener {
-    /// The address to bind.
+    /// The host and port on which the HTTP listener accepts connections.
     pub at: HostPort,
     /// The TLS options, for `https://` listeners.
     pub ssl: Option<SslOptions>,
