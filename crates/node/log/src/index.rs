@@ -173,7 +173,7 @@ pub(crate) fn read_all<E: IndexEntry>(file: &dyn File, entries_max: u64) -> io::
     Ok(out)
 }
 
-/// Writes all entries to an empty file.
+/// Writes all `entries` of a segment's offset index or time index to the empty `file`.
 pub(crate) fn write_all<E: IndexEntry>(file: &dyn File, entries: &[E]) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(WRITE_BYTES.min(entries.len() * E::SIZE));
     let mut position = 0;

@@ -30,7 +30,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The journal of one log directory.
+/// The write-ahead journal of one log directory. It makes small appends to many logs durable with a
+/// single disk write.
 #[derive(Debug)]
 pub struct Journal {
     shared: Arc<DirectoryState>,
@@ -39,7 +40,8 @@ pub struct Journal {
     next_lease: AtomicU64,
     writer: Mutex<Writer>,
     pool: Mutex<Pool>,
-    /// The leases of the segments that have bytes in the journal and have not been synced since.
+    /// The segments whose newest bytes are in the write-ahead journal but not yet synced in the
+    /// segment file. Each is represented by its journal lease.
     unsynced: Mutex<Vec<Arc<Lease>>>,
     /// Whether the journal was closed. Background work holds this lock while it runs.
     is_closed: Mutex<bool>,
@@ -52,12 +54,14 @@ struct Writer {
     record: RecordBuilder,
 }
 
-/// The journal files that are not being written.
+/// The write-ahead journal's files other than the one being written. Each is either ready for use
+/// or waiting to be made writable again.
 #[derive(Debug, Default)]
 struct Pool {
     ready: VecDeque<JournalFile>,
     spent: Vec<JournalFile>,
-    /// The number of journal files that are ready or active.
+    /// The number of journal files that can be written: the one in use and those ready to follow
+    /// it.
     usable: usize,
     is_recycling: bool,
     /// Whether creating a journal file failed, usually on a full disk. The next
@@ -72,15 +76,20 @@ struct Pool {
 pub struct JournalWrite<'a> {
     journal: &'a Journal,
     writer: MutexGuard<'a, Writer>,
-    /// The largest record that fits the active or the next journal file, in bytes.
+    /// The maximum size of this journal record in bytes: the free space in the current journal file
+    /// or in the next one, whichever is larger.
     room: u64,
-    /// Whether a log was turned away because the journal files were too small or too full.
+    /// Whether a log's unsynced bytes were left out of this journal record because no journal file
+    /// had enough free space for them.
     is_short_of_room: bool,
 }
 
 impl Journal {
-    /// Creates a journal of at most `bytes_max` bytes. Its files are created on first use. `seed`
-    /// must be random, so that no client can forge a record that names a valid lease.
+    /// Creates a write-ahead journal of at most `bytes_max` bytes. Its files are created on first
+    /// use.
+    ///
+    /// `seed` must be random. It determines the lease IDs by which journal records refer to
+    /// segments, and a client that could guess them could forge a journal record.
     pub(crate) fn new(shared: Arc<DirectoryState>, bytes_max: u64, seed: u64) -> Self {
         let spent = file::paths(&shared.path).map(JournalFile::new).into();
         Self {
@@ -99,12 +108,14 @@ impl Journal {
         &self.shared.path
     }
 
-    /// Whether a journal file can take a record now.
+    /// Whether the write-ahead journal can be written now, because at least one of its files is
+    /// ready.
     pub fn is_usable(&self) -> bool {
         locked(&self.pool).usable > 0
     }
 
-    /// Starts a record. Only one can be under construction at a time.
+    /// Starts a new record of the write-ahead journal, to which logs can add their unsynced bytes.
+    /// Only one record can be under construction at a time.
     pub fn begin(&self) -> JournalWrite<'_> {
         let mut writer = locked(&self.writer);
         let mut pool = locked(&self.pool);
@@ -118,8 +129,9 @@ impl Journal {
         JournalWrite { journal: self, writer, room, is_short_of_room: false }
     }
 
-    /// Returns true if a journal file must be recycled, in which case the caller must run
-    /// [`recycle`](Self::recycle) in the background. Until that ends, further calls return false.
+    /// Returns `true` if a used-up journal file must be made writable again. The caller must then
+    /// run [`recycle`](Self::recycle) in the background. Until that ends, further calls return
+    /// `false`.
     pub fn start_recycling(&self) -> bool {
         let mut pool = locked(&self.pool);
         let is_due = !pool.spent.is_empty() && !pool.is_recycling && !pool.is_stalled;
@@ -127,8 +139,8 @@ impl Journal {
         is_due
     }
 
-    /// Makes the spent journal files usable again: syncs the segments, then creates or enlarges the
-    /// files. Blocks on I/O.
+    /// Makes the used-up journal files writable again. First syncs the segments, so that the old
+    /// journal records can be overwritten. Then creates or enlarges the files. Blocks on I/O.
     pub fn recycle(&self) -> Result<(), LogError> {
         let is_closed = locked(&self.is_closed);
         let mut spent = std::mem::take(&mut locked(&self.pool).spent);
@@ -152,15 +164,16 @@ impl Journal {
         result
     }
 
-    /// Syncs every segment that has bytes in the journal. Afterwards the directory needs no replay
-    /// for the records written so far. Blocks on I/O.
+    /// Syncs every segment file whose newest bytes are durable only in the write-ahead journal.
+    /// After that, a crash needs no replay of the journal records written so far. Blocks on I/O.
     pub fn sync_segments(&self) -> Result<(), LogError> {
         let is_closed = locked(&self.is_closed);
         locked(&self.pool).is_stalled = *is_closed;
         if *is_closed { Ok(()) } else { self.sync_unsynced() }
     }
 
-    /// Syncs the segments and durably removes the journal's files, for a clean shutdown.
+    /// Closes the write-ahead journal for a clean shutdown: syncs the segments that depend on it,
+    /// then durably removes its files.
     pub(crate) fn close(&self) -> Result<(), LogError> {
         let mut writer = locked(&self.writer);
         let mut is_closed = locked(&self.is_closed);
@@ -175,8 +188,10 @@ impl Journal {
         LeaseId(self.next_lease.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The caller must hold the `is_closed` lock. Otherwise it could return while another thread is
-    /// still syncing segments that it took from the list.
+    /// Syncs every segment whose newest bytes are durable only in the write-ahead journal.
+    ///
+    /// The caller must hold the `is_closed` lock. Otherwise this could return while another thread
+    /// is still syncing some of those segments.
     fn sync_unsynced(&self) -> Result<(), LogError> {
         self.shared.check()?;
         let leases = std::mem::take(&mut *locked(&self.unsynced));
@@ -184,7 +199,8 @@ impl Journal {
         lease::sync_all(&self.shared, &leases)
     }
 
-    /// Takes the active journal file out of use until it has been recycled.
+    /// Stops writing to the current journal file and switches to the other one, if that is ready.
+    /// The old file is not written again until the segments that it covers are synced.
     fn retire_active(&self, writer: &mut Writer) {
         let mut pool = locked(&self.pool);
         if let Some(spent) = writer.active.take() {
@@ -196,14 +212,15 @@ impl Journal {
 }
 
 impl JournalWrite<'_> {
-    /// The size in bytes that the record has on disk, or 0 while it is empty.
+    /// The size in bytes that this journal record will have on disk, or 0 while it is empty.
     pub fn bytes(&self) -> u64 {
         let record = &self.writer.record;
         if record.is_empty() { 0 } else { record.size_with(0) }
     }
 
-    /// Copies the bytes that `entry` describes from `segment` into the record. Returns false if
-    /// they do not fit or cannot be read, in which case the caller must sync the segment instead.
+    /// Copies the bytes that `entry` describes from `segment` into this write-ahead journal record.
+    /// Returns `false` if they do not fit or cannot be read, in which case the caller must sync the
+    /// segment instead.
     pub(crate) fn add(
         &mut self,
         lease: &Arc<Lease>,
@@ -227,8 +244,8 @@ impl JournalWrite<'_> {
         true
     }
 
-    /// Writes the record and blocks until it is durable. After an error the log directory is
-    /// offline.
+    /// Writes the journal record and blocks until it is durable. After an error the log directory
+    /// is offline.
     pub fn write(mut self) -> Result<(), LogError> {
         let (journal, size) = (self.journal, self.bytes());
         let writer = &mut *self.writer;

@@ -70,7 +70,7 @@ impl ActiveFile {
         *self.0.file() = Some(file);
     }
 
-    /// Drops the file handle.
+    /// Drops the handle of the active segment's open file.
     pub(crate) fn close(&self) {
         self.0.file().take();
     }

@@ -44,7 +44,8 @@ pub(crate) struct Segment {
     pub(crate) next_read: Option<NextRead>,
 }
 
-/// The offset after the last batch read, and the file position of the next batch.
+/// The place where the next sequential read of a segment is expected to start: the offset and file
+/// position just after the last batch read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NextRead {
     pub(crate) offset: Offset,

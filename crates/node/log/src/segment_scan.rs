@@ -8,7 +8,8 @@ use std::io;
 /// Buffer size in bytes for scanning large parts of a segment file.
 pub(crate) const SCAN_WINDOW: usize = 64 << 10;
 
-/// Allocates a scan buffer for a file of `size` bytes: at least one header, at most `SCAN_WINDOW`.
+/// Allocates a buffer for scanning a segment file of `size` bytes. The buffer is as large as the
+/// file, but at least one batch header and at most `SCAN_WINDOW` bytes.
 pub(crate) fn scan_window(size: u64) -> Vec<u8> {
     let size = usize::try_from(size).unwrap_or(SCAN_WINDOW);
     vec![0; size.clamp(keld_record::HEADER_LENGTH, SCAN_WINDOW)]
@@ -21,7 +22,7 @@ pub(crate) const LOOKUP_WINDOW: usize = 4 << 10;
 pub(crate) enum ScanError {
     /// The file cannot be read.
     Io(io::Error),
-    /// There is no complete batch at the current position.
+    /// The segment file has no complete record batch at the position that the scan has reached.
     Batch(BatchError),
 }
 

@@ -598,8 +598,8 @@ impl Connection {
         false
     }
 
-    /// Reports a blocked socket write that has just completed to the request handler, if the write
-    /// took at least [`LATE`].
+    /// Tells the request handler that a client was slow to read its responses, if the socket write
+    /// that blocked at `since` took at least [`LATE`] to complete.
     #[cold]
     fn note_sent(&self, since: Monotonic) {
         let took = self.clock.monotonic().saturating_sub(since);

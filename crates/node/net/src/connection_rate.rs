@@ -4,8 +4,8 @@ use keld_env::Monotonic;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// The burst size of the connection creation rate limit, expressed as a time. The server accepts
-/// this time's worth of new connections at once, and further connections wait.
+/// The burst size of the connection creation rate limit, in time at the configured rate. With one
+/// second, a limit of 100 connections per second accepts 100 at once, and further connections wait.
 const BURST: Duration = Duration::from_secs(1);
 
 /// A token bucket for new connections.

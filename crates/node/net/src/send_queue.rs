@@ -46,8 +46,8 @@ pub(crate) struct SendQueue {
     /// Loads file data that is not in the page cache without blocking the worker thread. If `None`,
     /// disk reads block the worker thread.
     cold: Option<Arc<ColdReads>>,
-    /// The byte positions in a file that are known to be in the page cache. They refer to the first
-    /// file range that is waiting in the send queue.
+    /// The byte range of a file that is known to be in the page cache. The file is the next one
+    /// from which the send queue will send data.
     warm: Range<u64>,
     warming: Option<BoxFuture<io::Result<()>>>,
 }

@@ -26,13 +26,13 @@ const HIT_REWARD: u32 = 2;
 const MISS_PENALTY: u32 = 1;
 const OTHER_WORKER_PENALTY: u32 = 8;
 
-/// The longest wait for which a fetch still counts towards migrating its connection to another
-/// worker thread. A fetch that waited this long or longer has timed out, or is woken too rarely to
-/// justify a migration.
+/// A consumer's connection can migrate to the worker thread that wakes its fetches. A fetch that
+/// waited this long or longer is no reason to migrate: it has timed out, or is woken too rarely.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// A fetch response of this many bytes or more does not count towards migrating its connection,
-/// because sending it costs more than a wakeup from another worker thread.
+/// A consumer's connection can migrate to the worker thread that wakes its fetches, to avoid
+/// cross-thread wakeups. Fetch responses of this many bytes or more are no reason to migrate,
+/// because sending them costs more than such a wakeup.
 const ANSWER_BYTES_MAX: usize = 32 << 10;
 
 /// The maximum number of consumer connections that may migrate to one worker thread. The limit
@@ -40,8 +40,8 @@ const ANSWER_BYTES_MAX: usize = 32 << 10;
 /// whose append woke them waits.
 const GUESTS_MAX: usize = 4;
 
-/// The worker index that is recorded for a fetch that did not wait, or that was woken by a thread
-/// other than a worker.
+/// A placeholder for the index of the worker thread that woke a fetch. It means that the fetch did
+/// not wait, or that a thread other than a worker woke it.
 const NO_WORKER: usize = usize::MAX;
 
 /// For each worker thread, the number of connections that have migrated to it from another worker.
@@ -51,7 +51,8 @@ pub(crate) struct GuestCounts {
     guests: Box<[AtomicUsize]>,
 }
 
-/// Tracks a connection's current worker and the worker it should migrate to.
+/// Tracks which worker thread serves a connection, and whether the connection should migrate to the
+/// worker that keeps waking its fetches.
 #[derive(Debug)]
 pub(crate) struct WorkerAffinity {
     guest_counts: Arc<GuestCounts>,

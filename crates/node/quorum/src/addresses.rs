@@ -80,7 +80,8 @@ impl Addresses {
         self.known.get(&id)
     }
 
-    /// The connections to a node for this node's own controller requests and for forwarded ones.
+    /// Returns two connections to the controller on node `id`. The first is for this node's own
+    /// requests, and the second for requests that it forwards from clients.
     pub(crate) fn controller(&mut self, id: BrokerId) -> Option<(Peer, Peer)> {
         let address = self.known.get(&id)?.clone();
         if self.controllers.len() > ADDRESSES_MAX {

@@ -37,11 +37,12 @@ const RESIGN_GRACE: Duration = Duration::from_millis(500);
 pub struct Publication {
     /// The metadata changes, in log order.
     pub deltas: Vec<LoadedDelta>,
-    /// Once the node has applied these metadata changes, it has everything that the quorum had
-    /// committed by this time. `None` if no such time is known.
+    /// A time as of which the node's metadata is up to date once it has applied these changes: it
+    /// then has everything that the quorum had committed by that time. `None` if no such time is
+    /// known.
     pub complete_as_of: Option<Monotonic>,
-    /// Whether this node is the active controller. If so, it has all metadata that earlier leaders
-    /// committed once it applies these changes, even if it never fetched from a leader.
+    /// Whether this node is the active controller. If so, applying these metadata changes gives the
+    /// node everything that earlier leaders committed, even if it never fetched from a leader.
     pub is_active_controller: bool,
     released: Vec<(oneshot::Sender<Reply>, Reply)>,
 }

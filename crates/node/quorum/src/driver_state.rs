@@ -6,7 +6,7 @@ use crate::error::QuorumError;
 use crate::event;
 use crate::event::ServedResponse;
 use crate::handle::Submission;
-use crate::load::{LoadedState, epochs, load};
+use crate::load_metadata::{LoadedState, epochs, load};
 use crate::metadata_log_dir;
 use crate::outbound_rpc::ClientContext;
 use crate::pending_batches::{Incoming, PendingBatch};

@@ -19,16 +19,15 @@
 
 mod active_controller;
 mod addresses;
-mod commands;
+mod controller_commands;
 mod describe;
 mod driver;
 mod driver_state;
 mod error;
 mod event;
-mod format;
+mod format_storage;
 mod handle;
-mod load;
-mod membership;
+mod load_metadata;
 pub mod metadata_log_dir;
 mod outbound_rpc;
 mod pending_batches;
@@ -38,6 +37,7 @@ mod snapshot_files;
 mod snapshotting;
 mod state_file;
 mod status;
+mod voter_changes;
 mod voters;
 
 #[cfg(test)]
@@ -47,6 +47,6 @@ pub use active_controller::ActiveController;
 pub use driver::{OpenQuorum, Publication, Publications};
 pub use error::QuorumError;
 pub use event::VoterEdit;
-pub use format::{FormatRequest, InitialControllers, StorageError, all_directories, format};
+pub use format_storage::{FormatRequest, InitialControllers, StorageError, all_directories, format};
 pub use handle::QuorumHandle;
 pub use status::{QuorumMetrics, QuorumStatus, ReplicaStatus};

@@ -438,5 +438,5 @@ pub(crate) fn error_code(code: RaftCode) -> ErrorCode {
     known.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |(_, code)| *code)
 }
 
-/// The payload of a response without records.
+/// The empty payload of a Raft response that carries no record batches or snapshot data.
 pub(crate) const NO_BYTES: Bytes = Bytes::new();

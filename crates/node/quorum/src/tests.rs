@@ -180,7 +180,8 @@ fn a_new_cluster_starts_with_its_bootstrap_and_keeps_its_topics() {
     }
 }
 
-/// Creates topics and returns the number of disk operations after which each was acknowledged.
+/// Creates test topics through the controller. Returns each topic's name, with the number of disk
+/// operations that had been performed when its creation was acknowledged.
 fn workload(process: &Process, layers: &BrokerLayers) -> Vec<(usize, String)> {
     let disk = process.disk();
     let (mut core, _directory) = open(process.env(), layers).expect("starts");

@@ -105,7 +105,8 @@ pub struct RaftNode {
     /// latest voter set is in `config.voters`.
     voters_before: VoterSet,
     voters_in_log: Vec<(Offset, VoterSet)>,
-    /// The nodes whose network address the driver knows. They need not be known voters.
+    /// The nodes whose network address is known, so that Raft requests can be sent to them. They
+    /// need not be in the known voter set.
     located: BTreeSet<BrokerId>,
     /// A high watermark that the leader reported and that this node has not reached yet, with the
     /// send time of the fetch that returned it.

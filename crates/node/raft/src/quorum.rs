@@ -91,7 +91,7 @@ impl VoterSet {
         self.0.len()
     }
 
-    /// Whether the set is empty.
+    /// Whether the voter set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

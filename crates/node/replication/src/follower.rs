@@ -267,8 +267,8 @@ pub(crate) fn append(
     }
 }
 
-/// Whether the follower's log is empty and its log start offset lies inside the first batch fetched
-/// from the leader.
+/// Whether the first batch in the fetched `records` starts before the follower's log and reaches
+/// into it, while that log is empty. `first` is the base offset that the batch must have.
 fn starts_before(log: &PartitionLog, records: &Bytes, first: Offset) -> bool {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     let leading = keld_record::batches(records.clone()).next().and_then(Result::ok);

@@ -40,7 +40,7 @@ pub struct IsrChange {
 /// The controller's response to an accepted ISR change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AlterPartitionResult {
-    /// The leader's epoch at the controller.
+    /// The partition's leader epoch, as the controller knows it.
     pub leader_epoch: LeaderEpoch,
     /// The new partition epoch.
     pub partition_epoch: PartitionEpoch,

@@ -136,9 +136,9 @@ impl Partition {
         self.send(proposal);
     }
 
-    /// Re-evaluates the high and low watermarks after broker metadata changed. A fenced broker's
-    /// replica no longer holds the watermarks back, but that broker sends no fetch that would
-    /// trigger their update.
+    /// Recomputes the high watermark and the low watermark (the lowest log start offset of the live
+    /// replicas) after broker metadata changed. A newly fenced broker no longer holds them back,
+    /// but it sends no fetch that would trigger the update.
     pub fn look_again(&self) {
         let mut woken = Vec::new();
         let mut state = self.state();

@@ -1,24 +1,25 @@
 //! The local replica of a partition: its role, its high watermark, and the requests waiting on it.
 //!
-//! A [`Partition`] is a mutex around a `keld_log::PartitionLog`. As the leader (`leader`, `remote`,
-//! `isr`), it tracks the followers and advances the high watermark to the offset that all in-sync
-//! replicas have. With an ISR of one, that is the log end offset, or the durable offset if only
-//! synced records count ([`AckPolicy`], `commit`). As a follower (`follower`), it appends the
-//! leader's batches and truncates where it diverges. The leader of a mirror does the same with
-//! batches from another cluster (`mirror`). This crate does no networking.
+//! A [`Partition`] is a mutex around a `keld_log::PartitionLog`. As the leader (`leader`,
+//! `follower_progress`, `isr`), it tracks the followers and advances the high watermark to the
+//! offset that all in-sync replicas have. With an ISR of one, that is the log end offset, or the
+//! durable offset if only synced records count ([`AckPolicy`], `fsync_batching`). As a follower
+//! (`follower`), it appends the leader's batches and truncates where it diverges. The leader of a
+//! mirror does the same with batches from another cluster (`mirror`). This crate does no
+//! networking.
 
 mod append;
 mod delayed_fetch;
-mod dirty_partitions;
 mod error;
 mod follower;
 mod follower_progress;
 mod fsync_batching;
 mod isr;
 mod leader;
-mod lease;
+mod leadership_lease;
 mod mirror;
 mod partition;
+mod pending_maintenance;
 mod read;
 mod replica_selector;
 mod replication_context;
@@ -34,16 +35,16 @@ mod trim_partial_batch;
 
 pub use append::{Append, Appended, CommitBottleneck, Committed};
 pub use delayed_fetch::{Changes, ObservedState, Waiter};
-pub use dirty_partitions::DirtyPartitions;
 pub use error::PartitionError;
 pub use follower::{Durable, Fetched, FollowerAppend, FollowerPosition, Truncated};
 pub use follower_progress::{FollowerFetch, RemoteReplica};
 pub use fsync_batching::GroupCommitters;
 pub use isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrOutcome};
 pub use leader::{Deleted, LowWatermarkWait};
-pub use lease::Lease;
+pub use leadership_lease::Lease;
 pub use mirror::{InheritedTransaction, MirrorPosition};
 pub use partition::{AckPolicy, Applied, Mirror, Partition, Settings};
+pub use pending_maintenance::DirtyPartitions;
 pub use read::{
     Blocking, ListOffsetsResult, OffsetQuery, Offsets, Read, ReadFrom, ReadRequest, ServedBy,
 };

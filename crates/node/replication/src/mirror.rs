@@ -36,8 +36,8 @@ use std::sync::{Arc, MutexGuard};
 /// The position from which the leader of a mirror partition fetches from the source cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MirrorPosition {
-    /// The mirror partition's leader epoch on this node. It is higher than the leader epoch of any
-    /// batch copied from the source cluster.
+    /// The leader epoch that this cluster assigned to the mirror partition. It is higher than the
+    /// source cluster's leader epochs, which the copied batches keep.
     pub leader_epoch: LeaderEpoch,
     /// The mirror partition's log end offset, which is the next offset to fetch from the source
     /// cluster.
@@ -64,8 +64,9 @@ pub struct InheritedTransaction {
 }
 
 impl Partition {
-    /// Prepares the partition's log to mirror a partition of another cluster: removes the last
-    /// leader epoch if no batch was written in it. Blocks the thread.
+    /// Prepares the partition's log to receive batches copied from another cluster. Removes the
+    /// log's latest leader epoch if no batch was written in it, because the copied batches keep the
+    /// other cluster's epochs. Blocks the thread.
     pub fn begin_mirroring(&self) -> Result<(), PartitionError> {
         let now_ms = self.env.clock.wall_ms();
         let mut state = self.state();
@@ -298,8 +299,12 @@ impl State {
         })
     }
 
-    /// The current leader epoch and its start offset, if no batch in the log records that epoch
-    /// yet. A mirror's own leader epoch never has a batch, so it always starts at the log end.
+    /// Returns the current leader epoch and its start offset, if no batch in the log has that epoch
+    /// yet.
+    ///
+    /// The leader of a mirror partition only copies batches from another cluster, and they keep
+    /// that cluster's epochs. For such a leader, this always returns its epoch with the log end
+    /// offset.
     pub(crate) fn begun_epoch(&self) -> Option<(LeaderEpoch, Offset)> {
         match (&self.role, &self.log) {
             (Role::Leader(leadership), Some(log)) if self.settings.mirror.is_some() => {

@@ -1,10 +1,10 @@
 //! The local replica of one partition.
 
 use crate::delayed_fetch::Waiters;
-use crate::dirty_partitions::{DirtyFlag, DirtyPartitions};
 use crate::error::PartitionError;
 use crate::follower_progress::Followers;
 use crate::fsync_batching::GroupCommitters;
+use crate::pending_maintenance::{DirtyFlag, DirtyPartitions};
 use crate::replication_context::ReplicationContext;
 use crate::state::{Leadership, Role, State};
 use crate::tail_cache::{TailCache, TailCaches};

@@ -8,11 +8,11 @@
 //! while this node is the leader.
 
 use crate::delayed_fetch::Waiters;
-use crate::dirty_partitions::DirtyFlag;
 use crate::error::PartitionError;
 use crate::follower_progress::Followers;
 use crate::fsync_batching::Committer;
 use crate::partition::{AckPolicy, Settings};
+use crate::pending_maintenance::DirtyFlag;
 use crate::replication_context::ReplicationContext;
 use crate::tail_cache::TailCache;
 use crate::transaction_verification::Verifications;
@@ -95,7 +95,9 @@ pub(crate) struct State {
     pub(crate) committer: Option<Arc<Committer>>,
     /// Whether the partition is queued for the next group commit round.
     pub(crate) is_submitted: bool,
-    /// Whether the log directory's other committer queued the partition with the current one.
+    /// Whether the partition was just moved to its current group committer. A log directory has
+    /// two: one writes the write-ahead journal and the other syncs segment files. Each can hand a
+    /// queued partition to the other.
     pub(crate) was_handed_over: bool,
     /// The bytes appended to the log since the partition's last disk sync was started.
     /// `bytes_in_round` counts the bytes that become readable when that sync completes.
@@ -125,8 +127,8 @@ pub(crate) struct State {
     pub(crate) offline_reason: Option<String>,
 }
 
-/// Holds the waker of a request that waits for the partition to reach an offset, for example with
-/// its high watermark. The waker is removed when the request is woken.
+/// Holds the waker of a request that waits until one of the partition's offsets, such as the high
+/// watermark, reaches a target. The waker is removed when the request is woken.
 #[derive(Debug, Default)]
 pub(crate) struct CommitSlot {
     waker: Mutex<Option<Waker>>,
@@ -325,9 +327,9 @@ impl State {
         take_reached(&mut self.durables, log.durable_offset(), woken);
     }
 
-    /// Returns the number of bytes that consumers can newly read after the last advance of the high
-    /// watermark. Without followers this is simply `bytes`, the number of bytes appended since the
-    /// previous advance.
+    /// Returns the number of bytes that became readable for consumers when the high watermark last
+    /// advanced. `bytes` is the number of bytes appended since the advance before that, and is the
+    /// result if the partition has no followers.
     pub(crate) fn readable(&mut self, bytes: usize) -> usize {
         match &self.log {
             Some(log) if !self.followers.is_empty() => {

@@ -3,7 +3,7 @@
 //! While a consumer waits at the log end, each append records the file positions of its batches and
 //! keeps the bytes of small ones. A fetch then needs no index or file read. Small responses are
 //! copied from the cache. From 32 KiB on they are file ranges, because `sendfile` is cheaper than
-//! the copy (`keld-net`, `output.rs`).
+//! the copy (`keld-net`, `send_queue.rs`).
 //!
 //! Invariants:
 //!
@@ -103,7 +103,8 @@ struct CachedBatches {
     /// An in-memory copy of the last bytes of the segment file, up to where the log ended when the
     /// cache was last updated.
     bytes: VecDeque<u8>,
-    /// The bytes appended to the partition since its tail cache was last read.
+    /// The bytes appended to the partition since a fetch last read from its in-memory cache of
+    /// recent batches.
     unread: u64,
     /// The number of bytes that this partition's cache has added to the node-wide total,
     /// [`TailCaches::bytes`].
@@ -153,8 +154,9 @@ impl TailCaches {
         self.copied.load(Ordering::Relaxed)
     }
 
-    /// Reserves `length` bytes for a response that is copied from a tail cache. Returns `None` if
-    /// the node's limit on such copies is reached.
+    /// Reserves `length` bytes of memory for a fetch response that is copied from a partition's
+    /// cache of recent batches. Returns `None` if that would exceed the node's limit on such
+    /// copies.
     fn copy(self: &Arc<Self>, length: usize) -> Option<CopiedResponse> {
         let before = self.copied.fetch_add(length, Ordering::Relaxed);
         let copied = CopiedResponse { tails: Arc::clone(self), bytes: Vec::new(), length };
@@ -207,7 +209,8 @@ impl Slot {
         self.count(&mut kept);
     }
 
-    /// Updates the node-wide byte count with this cache's current size.
+    /// Updates the total memory usage of all partitions' caches of recent batches with the current
+    /// size of `kept`, this partition's cache.
     fn count(&self, kept: &mut CachedBatches) {
         let cost = kept.bytes.capacity() + kept.batches.capacity() * BATCH_COST;
         if cost > kept.counted {

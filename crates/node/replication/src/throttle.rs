@@ -11,8 +11,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Sets the smallest transfer under a replication quota. As long as the quota is not exceeded, a
-/// transfer may use at least the bytes-per-second limit divided by this number.
+/// Sets the smallest replication transfer while the quota is not exceeded: `limit /
+/// QUANTUM_DIVISOR` bytes, where `limit` is the quota in bytes per second.
 const QUANTUM_DIVISOR: u64 = 10;
 
 /// The sampling window of a replication quota.

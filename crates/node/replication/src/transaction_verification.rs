@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 /// transaction marker, so real counts are far lower.
 const VERIFICATIONS_MAX: usize = 10_000;
 
-/// A token that the leader issues before it asks the coordinator to verify a producer's
-/// transaction. The append presents the token, which shows that the verification was for the
-/// transaction that the append starts.
+/// A token that ties a transactional append to its verification. The leader issues it before it
+/// asks the coordinator whether the partition is in the producer's transaction. The append must
+/// present it, which proves that the answer was about this transaction and not an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct VerificationGuard(u64);
 

@@ -89,7 +89,8 @@ impl Partition {
         self.append_marker_if(marker, |_| Ok(()))
     }
 
-    /// Appends a marker unless `check`, which runs under the partition's lock, refuses it.
+    /// Appends a transaction marker, unless the callback `check` rejects it. `check` runs under the
+    /// partition lock.
     pub(crate) fn append_marker_if(
         self: &Arc<Self>,
         marker: &TransactionMarker,

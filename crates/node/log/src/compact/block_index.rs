@@ -47,7 +47,8 @@ pub(crate) struct BlockIndexes {
 struct BlockIndexBuilder {
     ends: Vec<u32>,
     marks: Vec<RecordMark>,
-    /// The index of the compression block in which the most recently added record started.
+    /// The index of the compression block that contains the start of the most recently indexed
+    /// record of the batch.
     piece: usize,
     last_delta: i32,
     is_good: bool,

@@ -72,8 +72,8 @@ enum Stage {
 struct Filtering {
     group: usize,
     output: SegmentWriter,
-    /// The last non-empty segment among those that are being merged into the current output
-    /// segment, as an index into the compaction's input segments.
+    /// The index, among the compaction's input segments, of the last non-empty one that goes into
+    /// the current output segment.
     last: Option<usize>,
 }
 

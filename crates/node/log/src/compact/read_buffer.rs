@@ -15,7 +15,7 @@ pub(crate) struct ReadBuffer {
     buffer: Vec<u8>,
     held: Range<u64>,
     chunk: usize,
-    /// Bytes read from files so far.
+    /// The number of bytes that compaction has read from segment files through this buffer.
     read: u64,
 }
 

@@ -39,13 +39,13 @@ pub(crate) struct SegmentWriter {
     file: Arc<dyn File>,
     dir: PathBuf,
     buffer: Vec<u8>,
-    /// Bytes that have been written from the buffer to the segment file.
+    /// The bytes of the compacted segment that have been written from the write buffer to its file.
     flushed: u64,
     synced: u64,
     /// The size of the output file, in bytes, at which free disk space is checked next.
     ask_at: u64,
-    /// Bytes of disk space that compaction must leave free: twice what appends must leave, so that
-    /// appends have priority.
+    /// Bytes of disk space that compaction must leave free. This is twice the reserve that applies
+    /// to appends, so compaction stops first when the disk fills up.
     reserve: u64,
     aborted: Vec<AbortedTxn>,
 }

@@ -72,7 +72,9 @@ impl Transactions {
         }
     }
 
-    /// Processes a control batch. `kind` is its record's type, or `None` if the batch is empty.
+    /// Updates compaction's transaction tracking for a control batch, and returns whether that
+    /// marker is still needed. `kind` is the type of its control record, or `None` if the batch is
+    /// empty.
     pub(crate) fn on_control(
         &mut self,
         header: &BatchHeader,

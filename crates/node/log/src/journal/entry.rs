@@ -16,7 +16,8 @@ use keld_types::Offset;
 /// The size of an encoded journal entry in bytes.
 pub(super) const ENTRY_BYTES: usize = 40;
 
-/// Describes a range of whole record batches in a segment file that a journal record holds.
+/// An entry of a write-ahead journal record. It locates the whole record batches that were copied
+/// into the journal: their segment, file position and length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
     pub(crate) lease: LeaseId,
@@ -24,7 +25,8 @@ pub(crate) struct Entry {
     pub(crate) position: u64,
     pub(crate) end: Offset,
     pub(crate) length: u32,
-    /// The CRC-32C of the range. It is computed when the entry is added to a journal record.
+    /// The CRC-32C of the segment bytes that this journal entry describes. It is computed when the
+    /// entry is added to a journal record.
     pub(crate) crc: u32,
 }
 
@@ -38,7 +40,8 @@ impl Entry {
         out.put_u32(self.crc);
     }
 
-    /// Decodes the consecutive entries in `table`.
+    /// Decodes `table`, the fixed-size entries of a journal record. Each entry describes one byte
+    /// range of a segment file.
     pub(super) fn decode_all(table: &[u8]) -> impl Iterator<Item = Self> {
         table.chunks_exact(ENTRY_BYTES).map(|mut bytes| Self {
             lease: LeaseId(bytes.get_u64()),

@@ -15,18 +15,19 @@ const FIRST_BYTES: u64 = 128 << 10;
 /// The factor by which a journal file grows each time that it has been filled.
 const GROWTH: u64 = 4;
 
-/// A journal file grows only if the volume has this many times the added size free.
+/// A journal file is enlarged only if the free disk space is at least this factor times the bytes
+/// to be added.
 const FREE_SPACE_FACTOR: u64 = 16;
 
-/// The number of zero bytes that are written and synced at a time, so that growing a file does not
-/// delay the other writes to the disk for long.
+/// The number of zero bytes that are written and synced at a time when a journal file is enlarged.
+/// Small steps avoid delaying other writes to the disk for long.
 const ZERO_STEP_BYTES: u64 = 1 << 20;
 
 /// A journal file and the position of its next record.
 #[derive(Debug)]
 pub(super) struct JournalFile {
     path: PathBuf,
-    /// The file, opened for synchronous writes. `None` until it has been created.
+    /// The journal file, opened for synchronous writes. `None` until it has been created.
     file: Option<Arc<dyn File>>,
     size: u64,
     position: u64,
@@ -56,12 +57,13 @@ impl JournalFile {
         Self { path, file: None, size: 0, position: 0 }
     }
 
-    /// The number of bytes that records can still use.
+    /// The bytes left in this journal file for further journal records, or 0 if the file has not
+    /// been created.
     pub(super) fn room(&self) -> u64 {
         if self.file.is_some() { self.size - self.position } else { 0 }
     }
 
-    /// Writes a record durably.
+    /// Appends an encoded journal record to this journal file. The record is durable on return.
     pub(super) fn append(
         &mut self,
         shared: &DirectoryState,
@@ -77,8 +79,8 @@ impl JournalFile {
         Ok(())
     }
 
-    /// Prepares the file to be written from its start, and enlarges it towards `bytes_max`. It
-    /// keeps its size if disk space or file descriptors are short.
+    /// Prepares this journal file to be overwritten from its start, and enlarges it by one step, up
+    /// to `bytes_max`. It keeps its size if disk space or file descriptors are short.
     pub(super) fn renew(
         &mut self,
         shared: &DirectoryState,

@@ -24,21 +24,23 @@ pub(super) const RECORD_BYTES_MAX: u64 = 4 << 20;
 
 const MAGIC: &[u8] = b"KJR1";
 const HEADER_BYTES: usize = 20;
-/// The position in the header of the three length fields.
+/// The byte position in a journal record's header at which its three length fields start.
 const LENGTHS_AT: usize = 8;
 
 /// Builds journal records in a reusable buffer that is aligned for direct I/O.
 #[derive(Debug, Default)]
 pub(super) struct RecordBuilder {
     buffer: Vec<u8>,
-    /// The index of the first aligned byte of `buffer`, at which the record starts.
+    /// The index in `buffer` at which the journal record starts. It is the first byte whose address
+    /// is aligned for direct I/O.
     start: usize,
     data_bytes: usize,
     table: Vec<u8>,
     previous_table: Vec<u8>,
 }
 
-/// A journal record that was read from disk and whose tables match their checksum.
+/// A record of the write-ahead journal that was read from disk. Its lists of entries have passed
+/// their checksum, but the segment data that they describe has not been verified yet.
 #[derive(Debug)]
 pub(super) struct Record<'a> {
     data: &'a [u8],
@@ -56,7 +58,8 @@ impl RecordBuilder {
         self.table.is_empty()
     }
 
-    /// The record's size on disk after adding an entry of `length` bytes, or its current size for 0.
+    /// Returns the size that the journal record would have on disk if `length` more bytes of
+    /// segment data were added as a new entry. If `length` is 0, returns the current size.
     pub(super) fn size_with(&self, length: u32) -> u64 {
         let added = if length == 0 { 0 } else { length as usize + ENTRY_BYTES };
         let tables = self.table.len() + self.previous_table.len();
@@ -64,7 +67,8 @@ impl RecordBuilder {
             as u64
     }
 
-    /// Reads the range of `entry` from `segment` into the record. Returns false if that fails.
+    /// Copies the byte range that `entry` describes from the `segment` file into the journal
+    /// record. Returns `false` if the range cannot be read.
     pub(super) fn add(&mut self, segment: &dyn File, entry: Entry) -> bool {
         self.reserve(self.size_with(entry.length) as usize);
         let (from, length) = (self.start + HEADER_BYTES + self.data_bytes, entry.length as usize);
@@ -77,7 +81,8 @@ impl RecordBuilder {
         true
     }
 
-    /// Completes a record that has at least one entry, and returns its padded bytes.
+    /// Finishes the journal record and returns its encoded bytes, padded for direct I/O. The record
+    /// must have at least one entry.
     pub(super) fn finish(&mut self) -> &[u8] {
         let size = self.size_with(0) as usize;
         let (header, body) = self.buffer[self.start..self.start + size].split_at_mut(HEADER_BYTES);
@@ -98,7 +103,7 @@ impl RecordBuilder {
         &self.buffer[self.start..self.start + size]
     }
 
-    /// Makes room for a record of `size` bytes, keeping the data added so far.
+    /// Grows the buffer to hold a journal record of `size` bytes, keeping the data added so far.
     fn reserve(&mut self, size: usize) {
         if self.start + size <= self.buffer.len() {
             return;
@@ -115,8 +120,9 @@ impl RecordBuilder {
 }
 
 impl<'a> Record<'a> {
-    /// Finds the valid records in the `content` of a journal file, including those after a damaged
-    /// one and those left from the file's previous use.
+    /// Finds all valid journal records in `content`, the bytes of a journal file. The scan
+    /// continues past a damaged record. Journal files are overwritten in place, so it also finds
+    /// old records that have not been overwritten yet.
     pub(super) fn scan(content: &'a [u8]) -> impl Iterator<Item = Self> {
         let starts = (0..content.len()).step_by(DIRECT_BLOCK_BYTES);
         starts.filter_map(|start| Self::parse(content.get(start..)?))
@@ -138,7 +144,8 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// The record's entries whose data matches its checksum, each with that data.
+    /// Returns the entries of this journal record whose data passes its checksum. Each entry
+    /// describes a byte range of a segment, and is paired with the copy of those bytes.
     pub(super) fn intact_entries(&self) -> impl Iterator<Item = (Entry, &'a [u8])> + use<'a> {
         let mut rest = self.data;
         Entry::decode_all(self.table).filter_map(move |entry| {
@@ -148,7 +155,9 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// The entries of the preceding record, all of which were durable.
+    /// Returns the entries of the previous journal record, from the copy that each record keeps of
+    /// them. They are known to have been durable, because a record is written only after the
+    /// previous one is durable.
     pub(super) fn previous_entries(&self) -> impl Iterator<Item = Entry> + use<'a> {
         Entry::decode_all(self.previous_table)
     }

@@ -21,34 +21,42 @@ use std::path::Path;
 /// The largest journal file that is read, in bytes: the upper limit of `keld.journal.bytes`.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// The number of leased segments from which one sync of the whole volume replaces their own.
+/// If at least this many segments may need a journal replay, the replay syncs the whole file system
+/// once instead of syncing each segment file.
 const VOLUME_SYNC_MIN: usize = 16;
 
 /// The result of replaying a log directory's journal.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct JournalReplay {
-    /// Whether the directory had a journal. A clean shutdown leaves none.
+    /// Whether the log directory had a write-ahead journal to replay. A clean shutdown leaves none.
     pub was_found: bool,
-    /// The number of segments that lacked bytes, which the journal restored.
+    /// The number of segments to which the replay of the write-ahead journal restored missing
+    /// bytes.
     pub restored_segments: usize,
-    /// The number of bytes that were written back to segments.
+    /// The number of missing bytes that the replay of the write-ahead journal restored to segment
+    /// files.
     pub restored_bytes: u64,
-    /// The partitions with acknowledged records that neither the segment nor the journal has intact.
+    /// The partitions that lost acknowledged records: neither the segment file nor the write-ahead
+    /// journal has an intact copy.
     pub damaged: Vec<TopicPartition>,
 }
 
-/// The journal entries of one lease by their position and length, each with its data if intact.
+/// The journal entries for one segment, keyed by the position and length of their byte range in the
+/// segment file. Each comes with the journal's copy of those bytes, or `None` if that copy is not
+/// intact.
 type Entries<'a> = BTreeMap<(u64, u32), (Entry, Option<&'a [u8]>)>;
 
-/// What replay did to one segment.
+/// The result of replaying the write-ahead journal into one segment.
 #[derive(Default)]
 struct SegmentReplay {
     restored_bytes: u64,
-    /// The offset after the last durable record that could not be restored, if any.
+    /// The end offset of the durable records that the journal replay could not restore to the
+    /// segment. `None` if no records were lost.
     lost_end: Option<Offset>,
 }
 
-/// Replays and removes the directory's journal, if it has one. The checkpoints must be loaded.
+/// Restores segments from the log directory's write-ahead journal, if it has one, and then removes
+/// the journal. The directory's offset checkpoint files must already be loaded.
 pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError> {
     let mut contents = Vec::new();
     for path in file::paths(&shared.path) {
@@ -90,7 +98,8 @@ pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError>
     Ok(report)
 }
 
-/// Collects the entries of all valid records in the journal files, by lease.
+/// Collects the entries of all valid records in `contents`, the bytes of the journal files. They
+/// are grouped by lease ID, which identifies the segment that they belong to.
 fn index(contents: &[Vec<u8>]) -> BTreeMap<LeaseId, Entries<'_>> {
     let mut by_lease = BTreeMap::<LeaseId, Entries<'_>>::new();
     for record in contents.iter().flat_map(|content| Record::scan(content)) {
@@ -104,7 +113,8 @@ fn index(contents: &[Vec<u8>]) -> BTreeMap<LeaseId, Entries<'_>> {
     by_lease
 }
 
-/// Lists the lease files of all current replicas in the log directory.
+/// Lists the journal lease files in the directories of all current replicas. Each such file permits
+/// the write-ahead journal to be replayed into one segment.
 fn find_leases(shared: &DirectoryState) -> Result<Vec<(TopicPartition, LeaseId)>, LogError> {
     let list =
         |dir: &Path| shared.disk.list(dir).map_err(|error| shared.failure("list", dir, error));
@@ -124,7 +134,8 @@ fn find_leases(shared: &DirectoryState) -> Result<Vec<(TopicPartition, LeaseId)>
     Ok(leases)
 }
 
-/// Writes the entries of one lease back to their segment in the partition directory `dir`.
+/// Restores one segment in the partition directory `dir` from its `entries` in the write-ahead
+/// journal, by writing back the byte ranges that the segment file lacks.
 fn replay_segment(
     shared: &DirectoryState,
     dir: &Path,
@@ -175,8 +186,9 @@ fn replay_segment(
     Ok(replayed)
 }
 
-/// Whether the segment has a valid but different batch at the offset and position of one of the
-/// batches in `data`, which belongs at `position`.
+/// Whether the segment `file` conflicts with `data`, the batches that the journal would restore at
+/// the byte `position`. A conflict is a valid batch with the same position and base offset as a
+/// journaled one, but different content.
 fn has_other_batch(file: &dyn File, size: u64, mut position: u64, mut data: &[u8]) -> bool {
     let mut window = [0; LOOKUP_WINDOW];
     while let Ok(ours) = BatchHeader::parse_stored(data) {

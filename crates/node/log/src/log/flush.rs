@@ -44,7 +44,8 @@ pub struct FlushOutcome {
     scope: FlushScope,
 }
 
-/// A flush whose bytes were added to a journal record. It is complete once that record is written.
+/// A log flush that copied the log's unsynced bytes into a record of the write-ahead journal,
+/// instead of syncing the segment. It is complete once that record is written.
 #[derive(Debug)]
 pub struct JournaledFlush {
     shared: Arc<DirectoryState>,
@@ -57,8 +58,9 @@ pub struct JournaledFlush {
 struct FlushScope {
     /// Base offsets of the sealed (no longer active) segments that this flush syncs.
     sealed: SmallVec<[Offset; 4]>,
-    /// The number of file creations, renames and removals in the partition directory when the flush
-    /// was prepared. `metadata_writes` is the same count for writes to metadata files.
+    /// A counter of the file creations, renames and removals in the partition directory, read when
+    /// the flush was prepared. `metadata_writes` is the corresponding counter of writes to the
+    /// log's metadata files.
     names: u64,
     metadata_writes: u64,
     end: Offset,
@@ -68,7 +70,8 @@ struct FlushScope {
 }
 
 impl JournaledFlush {
-    /// Completes the flush with the `result` of [`JournalWrite::write`].
+    /// Completes a log flush that was done through the write-ahead journal. `result` is the result
+    /// of writing the journal record with [`JournalWrite::write`].
     pub fn finish(self, result: &Result<(), LogError>) -> FlushOutcome {
         let Self { shared, scope } = self;
         let result = match result {
@@ -225,9 +228,12 @@ impl PartitionLog {
         }))
     }
 
-    /// Adds the log's unsynced bytes to a journal record, instead of preparing a flush job. Returns
-    /// `None` if the log does not qualify ([`journal_bytes`](Self::journal_bytes)), has no journal
-    /// lease, or the record has no room.
+    /// Starts a flush that copies the log's unsynced bytes into the write-ahead journal record
+    /// `write`, instead of syncing the segment.
+    ///
+    /// Returns `None` if the log cannot be flushed this way
+    /// ([`journal_bytes`](Self::journal_bytes)), if its active segment has no lease file that
+    /// permits a journal replay, or if the record has no room.
     pub fn prepare_journaled(&mut self, write: &mut JournalWrite<'_>) -> Option<JournaledFlush> {
         self.add_to_journal(write).then(|| {
             self.unsynced.needs_flush_retry = false;
@@ -247,8 +253,8 @@ impl PartitionLog {
         }
     }
 
-    /// Adds the active segment's transaction index to the flush, because recovery will not rebuild
-    /// it once the segment is sealed.
+    /// Adds the active segment's transaction index to the `files` that a flush will sync. The sync
+    /// is needed because crash recovery does not rebuild this index after the segment is rolled.
     fn push_active_txn_index(
         &mut self,
         base: Offset,

@@ -1,4 +1,6 @@
-//! A log's use of its directory's journal: which appends qualify, and the leases of its segments.
+//! Flushing a partition log through the write-ahead journal of its log directory. Decides when a
+//! flush can use the journal, and manages the leases: marker files that permit the journal to be
+//! replayed into a segment.
 //!
 //! Invariant: while a segment has a lease, the bytes that were appended to it do not change.
 
@@ -12,8 +14,9 @@ use keld_types::{InjectedBug, Offset};
 use std::sync::Arc;
 
 impl PartitionLog {
-    /// The number of bytes that a journal record must hold to make the whole log durable. Returns
-    /// `None` if the log has nothing to flush, or must sync more than the end of its active segment.
+    /// Returns how many bytes must be copied to the write-ahead journal to make the whole log
+    /// durable. Returns `None` if the log has nothing to flush. Also returns `None` if the journal
+    /// would not suffice, because more than the end of the active segment needs a sync.
     pub fn journal_bytes(&self) -> Option<u32> {
         let (base, position) = self.unsynced.durable_position?;
         let needs_only_data = self.unsynced.sealed.is_empty()
@@ -29,13 +32,15 @@ impl PartitionLog {
         u32::try_from(bytes).ok().filter(|bytes| *bytes > 0)
     }
 
-    /// Whether the active segment has a journal lease.
+    /// Whether the active segment has a journal lease: the marker file that permits crash recovery
+    /// to replay the write-ahead journal into the segment.
     pub fn has_journal_lease(&self) -> bool {
         self.active_lease().is_some()
     }
 
-    /// Creates a journal lease for the active segment. The log can use the journal after the next
-    /// flush, which makes the lease durable.
+    /// Creates the active segment's journal lease: a marker file that permits crash recovery to
+    /// replay the write-ahead journal into the segment. The log can use the journal after the next
+    /// flush, which makes that file durable.
     pub fn create_journal_lease(&mut self, journal: &Journal) -> Result<(), LogError> {
         let id = journal.next_lease_id();
         let created = self.shared.open(&id.path(&self.dir), OpenMode::Create);
@@ -59,17 +64,20 @@ impl PartitionLog {
         write.add(lease, &file, entry)
     }
 
-    /// Whether some of the log's records are durable only through the journal.
+    /// Whether some of the log's records are durable only in the write-ahead journal, because their
+    /// segment file has not been synced yet.
     pub(super) fn depends_on_journal(&self) -> bool {
         self.unsynced.leases.iter().any(|lease| !lease.is_synced())
     }
 
-    /// Records that the log's journaled bytes need no sync, because the whole volume was synced.
+    /// Records that the log no longer depends on the write-ahead journal, because a sync of the
+    /// whole file system has made its segments durable.
     pub(super) fn note_journal_unneeded(&self) {
         self.unsynced.leases.iter().for_each(|lease| lease.note_synced());
     }
 
-    /// Durably revokes all leases, so that the log can be truncated.
+    /// Durably removes all of the log's journal lease files, so that the write-ahead journal can no
+    /// longer be replayed into its segments. Required before the log is truncated.
     pub(super) fn revoke_leases(&mut self) -> Result<(), LogError> {
         self.unsynced.durable_position = None;
         if self.unsynced.leases.is_empty() || InjectedBug::StaleJournalReplayed.is_injected() {
@@ -79,8 +87,9 @@ impl PartitionLog {
         self.shared.sync_dir(&self.dir)
     }
 
-    /// Removes the leases of the segments whose base offset `is_chosen` accepts, after syncing their
-    /// journaled bytes. The next sync of the partition directory makes the removal durable.
+    /// Stops the write-ahead journal from being replayed into some segments: syncs their journaled
+    /// bytes, then removes the lease files that permit the replay. `is_chosen` selects the segments
+    /// by base offset. The next sync of the partition directory makes the removal durable.
     pub(crate) fn remove_leases(
         &mut self,
         is_chosen: impl Fn(Offset) -> bool,
@@ -99,8 +108,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes the leases of rolled segments that need no further sync. `flushed` holds the base
-    /// offsets of the rolled segments that a flush has just synced.
+    /// Removes the journal leases (the marker files that permit a journal replay) of the non-active
+    /// segments that are fully synced. `flushed` holds the base offsets of the non-active segments
+    /// that a flush has just synced.
     pub(super) fn remove_rolled_leases(&mut self, flushed: &[Offset]) -> Result<(), LogError> {
         let active = self.active_base();
         let mut done = Vec::new();

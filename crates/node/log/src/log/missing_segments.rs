@@ -42,8 +42,8 @@ pub(super) struct LostRange {
     pub(super) range: DamagedRange,
     /// A message that names the segment file whose records were lost and says what happened to it.
     cause: String,
-    /// These lost records are reported as a problem of the log until the log start offset reaches
-    /// this offset.
+    /// The log keeps reporting this range of lost records as a health problem until its log start
+    /// offset reaches this offset.
     reported_below: Offset,
 }
 

@@ -14,8 +14,8 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Limits how much of a log read may be cut off so that it does not end in a partial batch: at most
-/// the read's length divided by this number.
+/// A log read may be shortened so that it does not end in a partial batch. At most `length /
+/// TRIM_DIVISOR` bytes are cut off for that.
 const TRIM_DIVISOR: usize = 8;
 
 /// The offset and size limits of a read.
@@ -174,8 +174,9 @@ impl PartitionLog {
         self.report_cache_miss_errors(found)
     }
 
-    /// Passes a read's result through, changing only a page cache miss (`LogError::Cold`). The file
-    /// in that error is wrapped so that a later failure to read it takes the log directory offline.
+    /// Wraps the file in a page cache miss error (`LogError::Cold`), so that the log directory goes
+    /// offline if the caller later fails to read that file. Any other result in `found` is returned
+    /// unchanged.
     pub(super) fn report_cache_miss_errors<T>(
         &self,
         found: Result<T, LogError>,

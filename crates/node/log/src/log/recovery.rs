@@ -51,8 +51,8 @@ struct InvalidBatch {
 #[derive(Clone, Copy)]
 struct ResumePoint {
     offset: Offset,
-    /// The file position of the next valid batch if it is in the same segment as the invalid one,
-    /// or `None` if it starts a later segment.
+    /// The file position of the valid batch at which recovery continues after an invalid one.
+    /// `None` if that valid batch is at the start of a later segment.
     position: Option<u64>,
 }
 

@@ -96,7 +96,8 @@ impl PartitionLog {
         }
     }
 
-    /// Loads the first batch's timestamp, from which `segment.ms` is measured.
+    /// Loads the timestamp of the first batch in the segment at `base`. The segment's age for
+    /// `segment.ms` is measured from it.
     pub(super) fn load_first_timestamp(&mut self, base: Offset) -> Result<(), LogError> {
         let unknown = self
             .segments

@@ -22,8 +22,8 @@ pub(super) struct SnapshotSource {
     pub(super) dir: Arc<Path>,
     partition: TopicPartition,
     pub(super) offset: Offset,
-    /// The offsets of the usable producer snapshot files at or below the wanted snapshot's offset,
-    /// newest first.
+    /// The offsets of the producer snapshot files from which the requested snapshot can be read or
+    /// rebuilt, newest first. None is above the requested offset.
     snapshots: Vec<Offset>,
     /// The base offset, end offset and size in bytes of each segment before the producer snapshot's
     /// offset. The snapshot can be rebuilt from their batches.

@@ -73,9 +73,9 @@ pub struct LocalTrim {
 }
 
 impl LocalTrim {
-    /// Saves the state that could no longer be rebuilt once the planned segments are deleted: syncs
-    /// the producer snapshot at their end and writes a copy of their leader epochs. Blocks on I/O,
-    /// and does not need the partition lock.
+    /// Saves the state that would be lost when the uploaded segments are deleted from local disk.
+    /// Syncs the producer snapshot at the end of those segments, and writes a copy of their leader
+    /// epochs. Blocks on I/O, and does not need the partition lock.
     pub fn prepare(&mut self) -> Result<(), LogError> {
         let SnapshotSource { shared, dir, offset, .. } = &self.source;
         let snapshot = self.source.load()?;

@@ -23,7 +23,8 @@ pub(super) struct Unsynced {
     /// The base offset of the segment in which the last flush ended, and the file position there.
     /// `None` before the first flush and after a truncation.
     pub(super) durable_position: Option<(Offset, u64)>,
-    /// The journal leases of the log's segments, oldest first.
+    /// The journal leases of the log's segments, oldest first. A lease permits crash recovery to
+    /// replay the write-ahead journal into one segment.
     pub(super) leases: Vec<Arc<Lease>>,
 }
 

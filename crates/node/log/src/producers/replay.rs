@@ -59,8 +59,9 @@ pub(crate) fn decode_producers(snapshot: &[u8]) -> Result<Producers, InvalidInde
 }
 
 impl Producers {
-    /// Applies a stored batch, with its `marker` if it is a control batch. Returns the transaction
-    /// that it ends, which the caller must pass to [`complete`](Self::complete).
+    /// Updates the producer state for a batch that is replayed from the log. `marker` is the
+    /// batch's transaction marker, if it is a control batch. Returns the transaction that the batch
+    /// ends, if any, which the caller must pass to [`complete`](Self::complete).
     pub(crate) fn replay(
         &mut self,
         partition: &TopicPartition,

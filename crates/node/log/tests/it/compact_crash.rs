@@ -1,9 +1,10 @@
-//! Crash enumeration for compaction. Restarts from every prefix of a scripted workload's disk
-//! operations, after a kill and after power losses that keep any subset of the unsynced writes.
+//! Crash tests for compaction. A scripted workload runs on a simulated disk, and the log is
+//! restarted from the state after each disk operation. The simulated crashes are a kill, and power
+//! losses that keep any subset of the unsynced writes.
 //!
-//! In every state the log opens without damage or leftover files, each key has its newest durable
-//! record and no superseded one after it, and no aborted record is visible. Producer sequences
-//! continue, reads work from any offset, and the next compaction succeeds.
+//! After every crash the log opens without damage or leftover files. Each key has its newest
+//! durable record and no superseded one after it, and no aborted record is visible. Producer
+//! sequences continue, reads work from any offset, and the next compaction succeeds.
 
 use crate::compacting::{DELETE_RETENTION_MS, Op, World, Writer};
 use crate::support::*;

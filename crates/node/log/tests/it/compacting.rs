@@ -151,8 +151,8 @@ pub(crate) fn consume(log: &mut PartitionLog, from: Offset, bytes_max: usize) ->
 /// One operation, such as an append or a compaction, in the randomized compaction test.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
-    /// One of the producers appends a batch. Each record is given as its key and whether it has a
-    /// value.
+    /// A test step in which `producer` appends one batch. Each element of `records` gives a
+    /// record's key and whether the record has a value, as opposed to being a tombstone.
     Batch {
         producer: Writer,
         records: Vec<(u8, bool)>,

@@ -1,9 +1,10 @@
-//! Crash enumeration. Restarts from every prefix of a scripted workload's disk operations, after a
-//! kill and after power losses that keep any subset of the unsynced writes.
+//! Crash tests for the log. A scripted workload runs on a simulated disk, and the log is restarted
+//! from the state after each disk operation. The simulated crashes are a kill, and power losses
+//! that keep any subset of the unsynced writes.
 //!
-//! In every state the log opens without damage and has all flushed records. Every record was
-//! appended at its offset in a single lineage, the epochs and producer state match the records, and
-//! the log accepts new appends.
+//! After every crash the log opens without damage and has all flushed records. Each record is at
+//! the offset where it was appended, and records from before and after a truncation are never
+//! mixed. The leader epochs and producer state match the records, and the log accepts new appends.
 
 use crate::journal::{commit, start_journal};
 use crate::support::*;
@@ -55,7 +56,8 @@ struct Workload {
     leader_epoch: i32,
     sequences: BTreeMap<i64, (i16, i32)>,
     counter: u32,
-    /// The number of commits that went through the journal.
+    /// The number of times that the test made its appends durable through the write-ahead journal,
+    /// rather than by syncing the segment.
     journaled: usize,
 }
 
@@ -329,7 +331,8 @@ fn check(work: &Workload, changes: usize, disk: &SimDisk, context: &str) {
     go_on(&mut log, directory, disk, &work.config, context);
 }
 
-/// Checks that the epochs and producer state match the records.
+/// Checks that the recovered log's leader epochs and producer state match the records that it
+/// holds.
 fn check_state(
     log: &mut PartitionLog,
     lineage: &BTreeMap<i64, Written>,
@@ -364,7 +367,8 @@ fn check_state(
     }
 }
 
-/// Checks that a new record can be appended and flushed, and survives a power loss.
+/// Checks that a log recovered from a crash is still usable: a new record can be appended and
+/// flushed, and survives a power loss.
 fn go_on(
     log: &mut PartitionLog,
     directory: LogDirectory,

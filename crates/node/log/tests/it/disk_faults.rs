@@ -192,7 +192,8 @@ fn a_flipped_bit_below_the_durable_point_is_damage_and_nothing_is_cut() {
     }
 }
 
-/// Returns the start of the batch that contains `position`.
+/// Returns the byte position at which the batch that contains the byte `position` starts. `content`
+/// holds the bytes of a segment file.
 fn batch_start(content: &[u8], position: usize) -> usize {
     let mut start = 0;
     while let Ok(header) = keld_record::BatchHeader::parse(&content[start..]) {

@@ -264,7 +264,8 @@ fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
     assert_eq!(values(&mut other), ["b", "f"]);
 }
 
-/// An abort marker is written only if its transaction index can be opened.
+/// Checks that an abort marker is not written if no file descriptor is left to open the segment's
+/// transaction index.
 #[test]
 fn an_aborted_transaction_is_refused_whole_without_a_descriptor() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);

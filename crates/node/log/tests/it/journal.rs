@@ -1,4 +1,5 @@
-//! The journal: what a replay restores, and everything that it must leave alone.
+//! Tests of replaying the write-ahead journal after a crash: which records are restored, and which
+//! logs must not be modified.
 
 use crate::support::*;
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect, SimDisk};
@@ -17,7 +18,8 @@ pub(crate) fn start_journal(directory: &LogDirectory, seed: u64) -> Arc<Journal>
     directory.start_journal(1, seed.wrapping_mul(0x9E37_79B9_7F4A_7C15)).unwrap()
 }
 
-/// Makes the log durable as a group commit round does. Returns whether it used the journal.
+/// Makes the log's appends durable as the broker would: through the write-ahead journal if
+/// possible, otherwise with a normal flush. Returns whether it used the journal.
 pub(crate) fn commit(log: &mut PartitionLog, journal: &Journal) -> bool {
     if journal.start_recycling() {
         journal.recycle().unwrap();
@@ -44,7 +46,8 @@ struct Node {
 }
 
 impl Node {
-    /// A log with the synced records `s0` and `s1`, whose next commit uses the journal.
+    /// Creates a test log with two synced records, whose values are `s0` and `s1`. The log is ready
+    /// to make its next append durable through the write-ahead journal.
     fn new(config: &LogConfig) -> Self {
         let (disk, directory, mut log) = fresh(config);
         let journal = start_journal(&directory, 1);
@@ -55,7 +58,8 @@ impl Node {
         Self { disk, directory, journal, log }
     }
 
-    /// Like [`Self::new`], followed by `j2` to `j4`, which only the journal has made durable.
+    /// Creates a test log like [`Self::new`], then appends the values `j2`, `j3` and `j4`. They are
+    /// durable only in the write-ahead journal.
     fn journaled() -> Self {
         let mut node = Self::new(&LogConfig::default());
         ["j2", "j3", "j4"].into_iter().for_each(|value| node.write(value));
@@ -93,7 +97,8 @@ fn overwrite(disk: &SimDisk, path: &Path, content: &[u8]) {
     file.sync_data().unwrap();
 }
 
-/// The segment of a log that another broker continued with `others` after `s0` and `s1`.
+/// Returns the bytes of a segment file that holds the values `s0` and `s1`, followed by `others`.
+/// Tests use it to simulate a log that another broker has appended to.
 fn other_segment(others: &[&str]) -> Vec<u8> {
     let (disk, _directory, mut log) = fresh(&LogConfig::default());
     for value in ["s0", "s1"].iter().chain(others) {

@@ -1,8 +1,9 @@
-//! Crash enumeration for clean startups and shutdowns with a manifest. Logs are filled, closed and
-//! reopened, some without changes. The test restarts from every prefix of the disk operations,
-//! after a kill and after power losses that keep any subset of the unsynced writes.
+//! Crash tests for the manifest, the file that saves the logs' state at a clean shutdown. Logs are
+//! filled, closed and reopened, some without changes. The test restarts from the state after each
+//! disk operation. The simulated crashes are a kill, and power losses that keep any subset of the
+//! unsynced writes.
 //!
-//! In every state each log opens undamaged, has its durable records and nothing that was not
+//! After every crash each log opens undamaged, has its durable records and nothing that was not
 //! appended, and accepts appends. A manifest is therefore never trusted for a log that changed
 //! later.
 

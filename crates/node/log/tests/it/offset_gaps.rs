@@ -18,7 +18,8 @@ fn config() -> LogConfig {
     }
 }
 
-/// Builds the batch that a leader sends when compaction retained only `offsets`.
+/// Builds a compacted batch as a leader would send it to a follower. It has records only at
+/// `offsets`, with gaps between them.
 fn left(offsets: &[i64]) -> Bytes {
     let mut builder =
         BatchBuilder::new(Compression::None).base_offset(offset(offsets[0])).leader_epoch(epoch(3));

@@ -35,7 +35,7 @@ pub(crate) fn topic_id() -> TopicId {
     TopicId::new(Uuid::from_parts(1, 2))
 }
 
-/// A path in the partition's directory.
+/// Returns the path of the file `name` in the test partition's directory.
 pub(crate) fn file(name: &str) -> PathBuf {
     Path::new(DIR).join("topic-0").join(name)
 }

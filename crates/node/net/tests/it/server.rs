@@ -67,8 +67,8 @@ pub(crate) fn world(limits: Limits) -> World {
     world_in(limits, Env::clone)
 }
 
-/// Starts a test server like `world`, but gives the server the environment that `seen` derives from
-/// the default one.
+/// Starts a test server with the given `limits`. The callback `seen` receives the default simulated
+/// environment and returns the one that the server will use.
 pub(crate) fn world_in(limits: Limits, seen: impl FnOnce(&Env) -> Env) -> World {
     world_on(limits, |_| {}, seen)
 }

@@ -247,7 +247,9 @@ impl RaftNode {
         }
     }
 
-    /// The longest prefix of `batches` that continues the log with no gap and with valid epochs.
+    /// Returns the leading fetched `batches` that can be appended to the Raft log. Stops at the
+    /// first batch that does not start at the expected offset, or whose epoch is older than the
+    /// previous batch's or newer than this node's.
     fn appendable(&self, batches: Vec<BatchSummary>) -> Vec<BatchSummary> {
         let (mut end, mut epoch) = (self.log.end(), self.log.last_epoch());
         let mut good = Vec::with_capacity(batches.len());

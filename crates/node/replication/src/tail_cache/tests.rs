@@ -1,4 +1,5 @@
-//! Tests that the tail cache returns what the log would, across all log operations.
+//! Tests that the in-memory cache of recent batches (tail cache) returns the same data as the log,
+//! across all log operations.
 
 use super::*;
 use crate::partition::tests::{World, append, batch_of_sizes, registration, settings, world};
@@ -115,8 +116,8 @@ fn whole(bytes: &Bytes) -> usize {
     batches.map(|batch| batch.header().size()).sum()
 }
 
-/// Asserts that a read through the tail cache equals a read from the log files. Returns whether the
-/// cache served the read.
+/// Asserts that a read through the in-memory cache of recent batches equals a read from the log
+/// files. Returns whether the cache served the read.
 fn compare(world: &World, offset: Offset, bytes_max: usize, min_one_batch: bool) -> bool {
     let request = request(offset, bytes_max, min_one_batch);
     let by_tail = world.partition.read(&request, Blocking::Allowed).map(|read| read.data.unwrap());

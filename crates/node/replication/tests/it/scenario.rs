@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 mod futures {
-    //! Polls futures once instead of awaiting them.
+    //! A test helper that checks whether a future is ready by polling it once, without awaiting it.
     use std::pin::Pin;
     use std::task::{Context, Poll, Waker};
 
     pub(super) trait Wait: Future {
-        /// Returns the future's output if it is ready.
+        /// Polls the future once, and returns its output if it is ready.
         fn look(&mut self) -> Option<Self::Output>;
     }
 
@@ -51,9 +51,10 @@ struct Runner {
     count: usize,
     /// Fetch responses in flight, by follower.
     held: BTreeMap<i32, Answer>,
-    /// The last response that each follower applied.
+    /// The last Fetch response that each simulated follower applied, by broker ID.
     last: BTreeMap<i32, Answer>,
-    /// ISR proposals that are held back, to be answered later.
+    /// The proposed ISR changes that the test has intercepted, so that the simulated controller can
+    /// answer them later.
     taken: Vec<(Arc<Partition>, Arc<IsrChange>)>,
 }
 

@@ -74,8 +74,7 @@ pub(super) struct World {
     /// The nodes whose next fetched snapshot is corrupted or cut short in transit.
     damaged: BTreeSet<i32>,
     cut_short: BTreeSet<i32>,
-    /// The node that the scenario has chosen to be the first whose election timeout expires, if
-    /// any.
+    /// The node whose election timeout the test scenario makes expire first, if it has chosen one.
     first: Option<i32>,
     by_hand: u64,
     is_answered: bool,
@@ -617,7 +616,8 @@ impl World {
         }
     }
 
-    /// Prints the nodes whose status changed.
+    /// Adds a line to the scenario's output for each simulated node whose Raft status changed since
+    /// it was last printed.
     fn tell(&mut self) {
         let mut lines = Vec::new();
         for (id, machine) in &mut self.machines {

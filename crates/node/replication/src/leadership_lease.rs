@@ -36,7 +36,8 @@ pub struct Lease {
 #[derive(Clone, Copy, Debug)]
 struct State {
     session: Duration,
-    /// When the process was last known to be running.
+    /// The last time at which the broker process was seen running. A long gap after it shows that
+    /// the process was paused.
     ran_at: Monotonic,
     /// When the broker sent the last heartbeat that the controller acknowledged.
     heard_at: Monotonic,
