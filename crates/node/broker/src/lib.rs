@@ -7,7 +7,7 @@
 //!
 //! `docs/design/broker.md` lists the modules in dependency order.
 
-mod catalog;
+mod restore_catalog;
 mod common;
 mod controller_client;
 mod coordinators;

@@ -6,7 +6,7 @@ mod publisher;
 mod undelete;
 mod wiring;
 
-use crate::catalog::Catalog;
+use crate::restore_catalog::Catalog;
 use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
 use crate::controller_client::replicate_internal_topics;
@@ -348,8 +348,8 @@ impl Node {
         Arc::new(HttpBackend::new(Arc::clone(node_context), authorizer, self.audit()))
     }
 
-    /// Whether the current ACLs allow `action` for a pipe of `owner`, who declared it from `host`.
-    /// Always true without an authorizer.
+    /// Whether the current ACLs allow `action` for a pipe (a built-in connector). The pipe acts as
+    /// its `owner`, who declared it from `host`. Always true without an authorizer.
     pub fn allows_pipe_owner(&self, owner: &Principal, host: IpAddr, action: Action<'_>) -> bool {
         self.dispatch.authorizer.as_ref().is_none_or(|authorizer| {
             authorizer.access(owner, host, RequiredAcl::Nothing).allows(host, action)

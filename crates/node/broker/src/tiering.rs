@@ -15,6 +15,6 @@ mod segment_adoption;
 pub(crate) mod status;
 pub(crate) mod storage;
 pub(crate) mod store;
-mod sweeper;
+mod obsolete_segments;
 mod task_error;
 mod upload;

@@ -21,8 +21,8 @@ pub(crate) struct BrokerClient {
     node_context: Arc<NodeContext>,
     /// The name of the calling component, such as `transactions`. It becomes part of the client id.
     purpose: &'static str,
-    /// Connections per broker. A request that waits for a commit delays later responses on its
-    /// connection.
+    /// The number of connections to each broker. Several help because a request that waits for a
+    /// commit delays later responses on its connection.
     connections: usize,
     next: AtomicUsize,
     peers: Mutex<BTreeMap<(BrokerId, usize), Peer>>,

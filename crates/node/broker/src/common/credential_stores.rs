@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 type SharedStore = dyn CredentialStore + Send + Sync;
 
-/// The live credential stores, each with the options that it was built from. The listeners own
-/// them, and replace them when their options change.
+/// The SASL credential stores in use, each with the SASL options that it was built from. The
+/// listeners own the stores, and replace them when their options change.
 #[derive(Debug, Default)]
 pub(crate) struct CredentialStores(Mutex<Vec<(SaslOptions, Weak<SharedStore>)>>);
 

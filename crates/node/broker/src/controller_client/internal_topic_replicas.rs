@@ -34,11 +34,13 @@ const TOPICS: [&str; 4] = [AUDIT_TOPIC, "_schemas", "__keld_pipes", "__keld_pipe
 /// chosen replication factor.
 const CREATION_WINDOW: Duration = Duration::from_secs(60);
 
-/// The pause after a reassignment request, in which its result reaches this broker's metadata.
+/// How long to wait after requesting a partition reassignment, so that the result can reach this
+/// broker's metadata.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 enum NextStep {
-    /// The topic has enough replicas, or this broker must not add itself.
+    /// No reassignment is needed: the internal topic has enough replicas, or this broker must not
+    /// add itself as a replica.
     Done,
     Wait,
     Reassign(Vec<BrokerId>),

@@ -69,7 +69,8 @@ impl Groups {
         Self { node_context, partitions, shards, topics_version }
     }
 
-    /// The view of the cluster that the coordinator's next request gets.
+    /// The snapshot of the cluster metadata that the group coordinator would use for its next
+    /// request.
     #[cfg(test)]
     pub(crate) fn cluster(&self) -> Arc<dyn keld_coordinator::Cluster> {
         Metadata::new(&self.node_context, &self.topics_version)

@@ -141,8 +141,8 @@ enum Sample {
     /// The logs cannot be compared at this offset, because it is at or above the source cluster's
     /// high watermark.
     Uncommitted,
-    /// Nothing could be compared at this offset, because one cluster has deleted the records or
-    /// their leader epochs differ.
+    /// The mirror's log and the source cluster's log could not be compared at this offset, because
+    /// one cluster has deleted the records or their leader epochs differ.
     NoOverlap {
         source_start: Offset,
     },

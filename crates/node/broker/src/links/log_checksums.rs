@@ -58,7 +58,8 @@ async fn look(
     has_more
 }
 
-/// Adds the batches below `to` to `digest`, and returns whether more may follow.
+/// Adds the checksums of the batches below offset `to` to `digest`. Returns whether the log may
+/// have more batches below that offset.
 fn add(
     Batches { bytes, has_more }: Batches,
     to: Offset,

@@ -14,7 +14,7 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The record batches returned by one read of a local replica.
 #[derive(Default)]
 pub(super) struct Batches {
-    /// The batches. The last one may be incomplete.
+    /// The raw bytes of the record batches that were read. The last batch may be incomplete.
     pub(super) bytes: Bytes,
     pub(super) has_more: bool,
 }

@@ -1,12 +1,13 @@
-//! Offset sync: copies the positions of the source's groups to this cluster. Each node syncs the
-//! groups that it coordinates.
+//! A cluster link's offset sync, which copies the offsets of the source cluster's groups to this
+//! cluster. Each node syncs the groups that it coordinates.
 //!
-//! A pass keeps no state. Whether an offset may be replaced follows from what is stored with it
-//! (`plan`), so restarts, coordinator changes and option changes make no difference.
+//! No state is kept between syncs. Whether an offset may be overwritten is decided from the data
+//! stored with that offset (see `plan`). Restarts, coordinator changes and config changes therefore
+//! make no difference.
 
 mod consumers;
 mod eligible_mirrors;
-mod listing;
+mod group_listing;
 mod offset_bounds;
 mod pass_context;
 mod plan;
@@ -21,7 +22,7 @@ use futures_util::future::join_all;
 use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::{GroupProblem, NameFilter};
 use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
-use listing::GroupKind;
+use group_listing::GroupKind;
 use pass_context::{GroupSync, Pass};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -112,7 +113,7 @@ pub(super) async fn sync_once(
     };
     let (mirrors, metadata) =
         Mirrors::load(shared, link, source).await.map_err(Incomplete::Source)?;
-    let listing = listing::list(source, &metadata, &mirrors).await;
+    let listing = group_listing::list(source, &metadata, &mirrors).await;
     let pass = Pass { shared, link, source, mirrors };
 
     let chosen = NameFilter::new(&link.config.groups, &link.config.groups_exclude);

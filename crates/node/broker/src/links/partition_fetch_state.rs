@@ -10,8 +10,8 @@ use std::time::Duration;
 /// The backoff after a mirror partition's first failed fetch. It doubles with each further failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// The problem reported for a mirror partition that contains batches written in this cluster's own
-/// leader epochs.
+/// The message reported for a mirror partition that contains batches written by this cluster's
+/// clients rather than fetched from the source cluster.
 const WRITTEN_HERE: &str = "clients wrote to it while an Apache Kafka broker led it; fail it over to \
                             keep those records, then fail it back to discard them";
 
@@ -20,8 +20,8 @@ const WRITTEN_HERE: &str = "clients wrote to it while an Apache Kafka broker led
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct FetchTarget {
     pub(super) leader: SourceLeader,
-    /// The mirror topic's lowest own leader epoch (`keld.mirror.epoch`). Every batch from the
-    /// source cluster has a lower epoch.
+    /// The lowest leader epoch that this cluster uses for the mirror topic (`keld.mirror.epoch`).
+    /// Every batch fetched from the source cluster has a lower epoch.
     pub(super) epoch_min: LeaderEpoch,
 }
 

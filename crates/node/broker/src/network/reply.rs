@@ -45,7 +45,8 @@ pub(crate) struct FileRange {
     pub(crate) length: usize,
 }
 
-/// A response whose `RecordsPart::External` handles are indexes into `ranges`.
+/// A response whose records are sent directly from log files. Each `RecordsPart::External` in
+/// `response` is an index into the file ranges in `ranges`.
 #[derive(Debug)]
 pub(crate) struct FileBackedResponse {
     pub(crate) response: Response,

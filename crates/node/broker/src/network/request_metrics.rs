@@ -51,7 +51,8 @@ pub(crate) struct ApiLatency {
     /// The histogram of the time from a request's last byte until its response is ready.
     pub(crate) total: Latency,
     /// The histogram of the time that requests spend being processed on this node, measured on a
-    /// sample of requests. It excludes waiting, which `remote` measures.
+    /// sample of requests. Waiting time is excluded and goes to the histogram in the field
+    /// `remote`.
     pub(crate) local: Latency,
     pub(crate) remote: Latency,
     /// The histogram of the time that a response is queued behind earlier ones on its connection,
@@ -258,7 +259,7 @@ impl RequestMetrics {
         self.times.of(key).map_or([0; BUCKETS], |api| api.total.counts())
     }
 
-    /// Starts sampling the latency breakdown of the next requests.
+    /// Starts recording the latency breakdown of the next `SAMPLE_SIZE` requests of each API.
     pub(crate) fn sample(&self) {
         for api in self.times.apis() {
             api.wanted.store(SAMPLE_SIZE, Ordering::Relaxed);
@@ -273,8 +274,8 @@ impl RequestMetrics {
         self.times.apis().for_each(|api| self.update_threshold(api));
     }
 
-    /// Recomputes the latency from which an API's requests are examined for sampling, logging or
-    /// tracing.
+    /// Recomputes the latency threshold of `api`. A request that takes at least that long is
+    /// considered for sampling, slow-request logging and tracing.
     fn update_threshold(&self, api: &ApiLatency) {
         let slow = api.slow_from_ns.load(Ordering::Relaxed);
         let from = match api.wanted.load(Ordering::Relaxed) {

@@ -159,7 +159,8 @@ impl Maintenance {
         drop(self.parts.node_context.env.spawn.blocking("purge", Box::new(work)));
     }
 
-    /// Writes the current leader epoch to every log.
+    /// Writes each partition's current leader epoch to its log's leader epoch cache, unless an
+    /// append has already done so.
     pub(crate) fn write_epochs(&self) {
         self.for_each_partition(|partition| {
             if let Err(error) = partition.write_epoch() {

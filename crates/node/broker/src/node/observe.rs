@@ -29,9 +29,10 @@ const PARENTS_MAX: usize = 16;
 const TRACE_PARENT: &[u8] = b"traceparent";
 
 impl Node {
-    /// Lets `reports` answer the DescribeConfigs requests that ask for one hidden config of this
-    /// broker. It returns the lines of the response, or `None` for a name that it does not know.
-    /// It must not block. Only the first call has an effect.
+    /// Registers the callback `reports`, which serves status reports through DescribeConfigs. It is
+    /// called when a request asks for a single hidden config of this broker. It receives the config
+    /// name, and returns the report's lines or `None` for an unknown name. It must not block. Only
+    /// the first registration has an effect.
     pub fn serve_reports(
         &self,
         reports: impl Fn(&str) -> Option<Vec<String>> + Send + Sync + 'static,

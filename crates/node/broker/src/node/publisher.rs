@@ -524,10 +524,11 @@ impl Publisher {
     }
 }
 
-/// Returns the partition changes of a metadata update that this process may apply. There are none
-/// until the metadata contains this process's broker registration, and at that point all partitions
-/// count as changed. Earlier leader and follower roles belong to the previous process, whose logs
-/// this one may lack.
+/// Filters a metadata update down to the partition changes that this process may apply.
+///
+/// Until the metadata contains this process's broker registration, no change applies. Those leader
+/// and follower roles belong to the broker's previous process, whose logs this one may lack. The
+/// update that adds the registration counts as changing all partitions.
 fn roles_of_this_process(
     loaded: &LoadedDelta,
     progress: RegistrationProgress,

@@ -65,7 +65,8 @@ fn describe_partition(partition: &PartitionRegistration) -> DeletedPartition {
     }
 }
 
-/// Adds a shard's committed offsets in the topics `ids` to `offsets`.
+/// Adds to `offsets` the committed offsets that a group coordinator shard holds for the topics in
+/// `ids`.
 fn collect_offsets(
     shard: &GroupShard,
     ids: &BTreeMap<&TopicName, TopicId>,

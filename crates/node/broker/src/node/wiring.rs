@@ -2,7 +2,7 @@
 //!
 //! Each step uses only the results of earlier steps, so the components have no reference cycles.
 
-use crate::catalog::{Catalog, CatalogParts};
+use crate::restore_catalog::{Catalog, CatalogParts};
 use crate::common::broker_client::BrokerClient;
 use crate::common::fatal_error::Failure;
 use crate::common::log_rate_limit::LogRateLimiter;
@@ -110,8 +110,8 @@ pub(super) struct Membership {
     recently_fenced: Arc<RecentlyFenced>,
 }
 
-/// All component groups of a node, from which the components that depend on several groups are
-/// built last.
+/// The four groups of a node's components. The remaining components depend on several of these
+/// groups, so they are built last, from this struct.
 pub(super) struct Components {
     pub(super) base: Base,
     pub(super) data_plane: DataPlane,

@@ -115,13 +115,14 @@ impl ConsumerLag {
         self.measure(Depth::Records, totals).await.unwrap_or_default()
     }
 
-    /// Answers another coordinator's query about partitions that this node leads.
+    /// Answers another group coordinator's consumer lag queries for partitions that this node
+    /// leads: their high watermarks and the first unread records.
     pub(super) async fn unread(&self, queries: Vec<UnreadQuery>) -> Vec<Option<UnreadRecords>> {
         self.leaders.ask_locally(queries).await
     }
 
-    /// Measures all groups and passes the result to `finish`. Every step whose cost grows with the
-    /// number of groups runs on the blocking pool.
+    /// Measures the consumer lag of all groups that this node coordinates, and passes the result to
+    /// `finish`. Every step whose cost grows with the number of groups runs on the blocking pool.
     async fn measure<T: Send + 'static>(
         self: &Arc<Self>,
         depth: Depth,

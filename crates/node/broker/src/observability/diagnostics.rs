@@ -60,7 +60,8 @@ pub(crate) struct Diagnostics {
 #[derive(Debug, Default)]
 struct PreviousSample {
     at: Option<Monotonic>,
-    /// Records written per topic since this node became leader.
+    /// The number of records written to each topic's partitions since this node became their
+    /// leader.
     written: BTreeMap<TopicId, i64>,
     received: u64,
     sent: u64,

@@ -425,7 +425,8 @@ impl Counters {
     }
 }
 
-/// Raises a counter to `value`.
+/// Increments the Prometheus `counter` until it equals `value`. Does nothing if it is already that
+/// high.
 fn raise(counter: &Counter, value: u64) {
     counter.inc_by(value.saturating_sub(counter.get()));
 }

@@ -151,7 +151,7 @@ fn plain_password(options: &SaslOptions, user: &str) -> Option<StoredPassword> {
     Some(StoredPassword::Plain(login.password_of(user)?.into()))
 }
 
-/// The `listener` of an endpoint's login events.
+/// The listener name that identifies an HTTP endpoint in the audit log's authentication events.
 fn listener_name(endpoint: Endpoint) -> String {
     format!("http:{}", endpoint.name())
 }

@@ -33,9 +33,9 @@ pub(crate) fn resolved_value(
     Ok(resolve(&properties, &PROVIDER_ENV)?.remove(name))
 }
 
-/// Returns `layers` with config provider references, such as `${dir:/secret:tls.key}`, resolved. A
-/// reference that cannot be resolved is logged and left unchanged, so the listener keeps its
-/// previous keystore while other options take effect. Blocks.
+/// Returns a copy of the broker configuration `layers` in which config provider references, such as
+/// `${dir:/secret:tls.key}`, are resolved. A reference that cannot be resolved is logged and left
+/// unchanged, so the listener keeps its previous keystore while other options take effect. Blocks.
 pub(crate) fn resolved_layers(layers: &BrokerLayers) -> BrokerLayers {
     let mut resolved = layers.clone();
     for (name, value) in &mut resolved.dynamic_broker {

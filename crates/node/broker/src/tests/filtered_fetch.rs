@@ -37,8 +37,9 @@ fn world() -> World {
     world
 }
 
-/// Returns the batches received for an offset range with a response limit of `bytes`, and the
-/// number of skipped records.
+/// Fetches the offsets `from..until` with a server-side filter for `pattern` and a response size
+/// limit of `bytes`. Returns the indexes of the batches received, and the number of records that
+/// the broker skipped.
 pub(super) async fn search(
     env: &Env,
     pattern: &str,

@@ -11,7 +11,7 @@ mod idle_partitions;
 mod lease;
 mod list_offsets;
 mod lost_records;
-mod own_writes;
+mod read_your_writes;
 mod registration;
 mod replication;
 mod throttles;

@@ -131,7 +131,8 @@ impl Served {
         Self { world, topic, persister, api }
     }
 
-    /// Simulates a new leader of the same partition.
+    /// Simulates a leader change of the test partition by recreating the share group handlers with
+    /// the same stored state.
     fn lead_anew(&mut self) {
         self.api = api(&self.world, &self.persister);
     }

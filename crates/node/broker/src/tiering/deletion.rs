@@ -12,7 +12,7 @@ use keld_object_store::{ObjectStore, StoreError};
 use keld_tiering::{MetadataRecord, ObjectKind, RemotePartition, RemoteSegment, SegmentState};
 use std::sync::Arc;
 
-/// The maximum number of segments that one round deletes.
+/// The maximum number of remote segments that one round of tiering work deletes.
 pub(super) const ROUND_SEGMENTS_MAX: usize = 100;
 
 /// The number of segments of one partition whose objects are deleted concurrently.

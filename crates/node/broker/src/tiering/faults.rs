@@ -41,7 +41,7 @@ pub(super) enum FaultSlot {
 #[derive(Debug)]
 struct Entry {
     fault: TieringFault,
-    /// When the fault last occurred, in Unix milliseconds.
+    /// When this tiered storage fault last occurred, in Unix milliseconds.
     last_ms: i64,
 }
 
@@ -60,8 +60,8 @@ impl Faults {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a tiered storage fault for the source `slot`. If that source already has a fault,
-    /// the earlier start time is kept.
+    /// Records a fault of the kind of tiered storage work identified by `slot`. If that work
+    /// already has a fault, the earlier start time is kept.
     pub(super) fn report(&self, slot: FaultSlot, kind: FaultKind, message: String) {
         let now_ms = self.node_context.env.clock.wall_ms();
         let mut slots = self.slots();
@@ -91,7 +91,8 @@ impl Faults {
         self.slots().retain(|slot, _| is_current(*slot));
     }
 
-    /// When the tiered storage fault of the source `slot` last occurred, in Unix milliseconds.
+    /// When the kind of tiered storage work identified by `slot` last failed, in Unix milliseconds.
+    /// `None` if it has no current fault.
     pub(super) fn last_occurrence_ms(&self, slot: FaultSlot) -> Option<i64> {
         self.slots().get(&slot).map(|entry| entry.last_ms)
     }

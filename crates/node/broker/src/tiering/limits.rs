@@ -37,7 +37,8 @@ pub(super) struct RateLimit {
 }
 
 impl RateLimit {
-    /// Takes `bytes` unless the bucket is in debt. Otherwise returns the time until it is not.
+    /// Takes `bytes` tokens from this token bucket, unless its balance is negative. In that case
+    /// the error holds the time until the balance is back at zero.
     pub(super) fn try_take(
         &self,
         bytes: u64,

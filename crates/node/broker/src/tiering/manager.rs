@@ -11,7 +11,7 @@ use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
 use super::replica_view::topic_config;
 use super::storage::RemoteStorage;
 use super::store::PrefixOwner;
-use super::sweeper::Sweeper;
+use super::obsolete_segments::Sweeper;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, LoadedDelta};
@@ -28,7 +28,8 @@ struct Schedule {
     /// The state that the replica's tiering task keeps between runs. `None` while the task is
     /// running and holds it.
     memory: Option<TaskMemory>,
-    /// Whether the task must run another round before it ends.
+    /// Whether more tiering work was scheduled for the replica, so that its task must run another
+    /// round before it ends.
     is_due: bool,
     wants_roll: bool,
     trim_after: Option<Monotonic>,
@@ -68,7 +69,7 @@ impl TieringManager {
         })
     }
 
-    /// Runs until the node stops.
+    /// Runs the background tasks of tiered storage until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let work = async {
             tokio::join!(self.follower.run(), self.tick(), self.sweeper.run(), self.probe_store())
@@ -124,10 +125,10 @@ impl TieringManager {
         topic_config(&self.remote.node_context, image, topic).tiering.enabled
     }
 
-    /// The time before which no local segment may be deleted after tiering is turned on again.
-    /// Remote segments from before it was turned off may still be being deleted, so they must not
-    /// count as uploaded. By this time those deletions have been recorded. `None` if there are no
-    /// such segments.
+    /// Returns the time until which local segments must be kept after tiering is turned on again
+    /// for `replica`. Remote segments from the earlier tiering period may be in the middle of
+    /// deletion, so they must not count as uploaded. By the returned time, their deletion has been
+    /// recorded. `None` if the partition has no remote segments.
     fn deletions_end(&self, replica: &Partition) -> Option<Monotonic> {
         let node_context = &self.remote.node_context;
         let is_empty = self.remote.metadata.with_index(replica.id(), |index| index.is_empty());
@@ -212,9 +213,10 @@ impl TieringManager {
         }
     }
 
-    /// Returns whether a replica's tiering task should run another round, after merging newly
-    /// scheduled work, such as a segment roll, into the task's state `memory`. If not, `memory` is
-    /// stored for the task's next run.
+    /// Returns whether the tiering task of partition `id` should run another round. It should if
+    /// its last round did work (`is_idle` is false) or new work was scheduled. Newly scheduled
+    /// work, such as a segment roll, is merged into the task's state `memory`. If the task ends,
+    /// `memory` is stored for its next run.
     fn continues(&self, id: TopicIdPartition, memory: &mut TaskMemory, is_idle: bool) -> bool {
         let mut schedules = self.schedules();
         let schedule = schedules.entry(id).or_default();

@@ -320,7 +320,8 @@ impl RemoteMetadata {
         }
     }
 
-    /// Reads each partition of `ends` up to its offset or, if that is `None`, its high watermark.
+    /// Reads the partitions of `__remote_log_metadata` in `ends`, each up to the given offset.
+    /// `None` stands for the partition's high watermark.
     async fn read_to_end(
         &self,
         topic_id: TopicId,

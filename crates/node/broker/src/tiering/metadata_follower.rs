@@ -35,7 +35,7 @@ pub(super) struct MetadataFollower {
     node_context: Arc<NodeContext>,
     metadata: Arc<RemoteMetadata>,
     faults: Arc<Faults>,
-    /// Held while the snapshot file is written.
+    /// Held while the snapshot file of the remote segment metadata is written.
     saving: Mutex<()>,
 }
 

@@ -5,14 +5,14 @@
 //! and returns [`Blocked::Deferred`] with a future after which the caller reads again. A download
 //! outlives the request that started it.
 
-mod aborted;
+mod aborted_transactions;
 mod bootstrap;
 mod cache;
 mod chunk;
 mod download;
 mod error;
 mod handle;
-mod in_place;
+mod local_store_reads;
 mod layout;
 mod lru_map;
 mod offsets;

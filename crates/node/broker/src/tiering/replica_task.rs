@@ -21,7 +21,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// thousands of partitions do not crowd out other disk work.
 const BLOCKING_CALLS_MAX: u64 = 4;
 
-/// How long an undeleted partition may lack its remote segments before that is a fault.
+/// How long an undeleted partition may wait to take over the deleted topic's remote segments before
+/// a tiered storage fault is reported, in milliseconds.
 const ADOPTION_TOLERANCE_MS: i64 = 60_000;
 
 /// The state that a replica's tiering task keeps between rounds of work.
@@ -46,11 +47,12 @@ pub(super) struct TaskMemory {
 pub(super) enum RoundOutcome {
     /// The replica has no tiering work due.
     Idle,
-    /// Something changed, so more work may be due.
+    /// The round of tiering work changed something, so another round may have more to do.
     Progress,
     /// The segment metadata is not loaded yet.
     Loading,
-    /// An upload is due, but another partition is testing whether the store has recovered.
+    /// A segment upload is due but postponed. The object store has been rejecting writes, and
+    /// another partition's upload is testing whether it has recovered.
     Deferred,
 }
 
@@ -239,8 +241,9 @@ impl ReplicaTasks {
         result.map(|()| RoundOutcome::Progress).map_err(failed)
     }
 
-    /// Whether a failed upload may be retried now. Each attempt adds metadata records, so while the
-    /// store rejects writes, the broker makes one attempt per backoff instead of one per partition.
+    /// Whether a failed segment upload may be retried now. While the object store rejects writes,
+    /// the whole broker makes only one attempt per backoff, instead of one per partition. The
+    /// reason is that every attempt adds records to `__remote_log_metadata`.
     fn may_retry(&self) -> bool {
         let slot = FaultSlot::Store(StoreWork::Write);
         if self.remote.faults.last_occurrence_ms(slot).is_none() {

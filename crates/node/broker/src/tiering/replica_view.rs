@@ -9,7 +9,8 @@ use keld_replication::TierState;
 use keld_tiering::{Lineage, LocalSegment, Planner, Policy, Replica};
 use keld_types::{TopicIdPartition, TopicName};
 
-/// A replica's log and its topic's limits at one moment.
+/// A snapshot of a replica's local segments and its topic's retention policy, from which uploads
+/// and deletions are planned.
 #[derive(Debug)]
 pub(super) struct ReplicaView {
     id: TopicIdPartition,

@@ -41,9 +41,10 @@ impl Heirs {
         Self(heirs)
     }
 
-    /// Whether an heir, a partition restored or undeleted from this deleted one, may still take
-    /// over `segment`. An heir takes over segments in offset order, and uploads its own only
-    /// afterwards. So it no longer needs `segment` once it has that segment or a later one.
+    /// Whether a partition that was restored or undeleted from this deleted partition may still
+    /// take over the remote `segment`. Such a partition takes over segments in offset order, and
+    /// uploads its own only afterwards. So it no longer needs `segment` once it has that segment or
+    /// a later one.
     pub(super) fn may_adopt(&self, state: &MetadataState, segment: &RemoteSegment) -> bool {
         self.0.iter().any(|(heir, range)| {
             let is_past = state.get(*heir).is_some_and(|entry| {

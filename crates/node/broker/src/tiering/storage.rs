@@ -22,7 +22,7 @@ pub(crate) struct RemoteStorage {
     pub(super) faults: Arc<Faults>,
     /// The tiered storage options at startup.
     initial_options: TieringOptions,
-    /// The key of the object that each partition's read fault is about.
+    /// For each partition with a remote read fault, the key of the object that could not be read.
     unreadable: Mutex<BTreeMap<TopicIdPartition, String>>,
 }
 
@@ -65,7 +65,7 @@ impl RemoteStorage {
         self.faults.report(FaultSlot::Partition(id, PartitionWork::Read), kind, message);
     }
 
-    /// Ends a partition's read fault, if it is about the object `key`.
+    /// Clears a partition's remote read fault, if the object that could not be read was `key`.
     pub(crate) fn clear_read_fault(&self, id: TopicIdPartition, key: &str) {
         let mut unreadable = self.unreadable();
         if unreadable.get(&id).is_some_and(|known| known == key) {
@@ -74,12 +74,14 @@ impl RemoteStorage {
         }
     }
 
-    /// The key of the object that a partition's read fault is about.
+    /// The key of the object in the object store that partition `id` is currently reported as
+    /// unable to read, if any.
     pub(super) fn unreadable_key(&self, id: TopicIdPartition) -> Option<String> {
         self.unreadable().get(&id).cloned()
     }
 
-    /// Drops the faults of the partitions for which `is_local` is false.
+    /// Clears the tiered storage faults of the partitions that no longer have a replica on this
+    /// broker, which are those for which `is_local` returns `false`.
     pub(super) fn retain_faults(&self, is_local: impl Fn(TopicIdPartition) -> bool) {
         self.unreadable().retain(|id, _| is_local(*id));
         self.faults.retain(|slot| !matches!(slot, FaultSlot::Partition(id, _) if !is_local(id)));

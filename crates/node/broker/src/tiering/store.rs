@@ -22,7 +22,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// The largest request body that is hashed on a request thread.
+/// The maximum size in bytes of an object store request body that is hashed for signing on the
+/// calling thread. Larger bodies are hashed on a blocking thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// How long writes to the object store rely on one read of its ownership marker. This bounds how
@@ -32,7 +33,8 @@ const MARKER_VALIDITY: Duration = Duration::from_secs(60);
 /// The minimum interval between attempts to open the store with fresh credentials.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How much longer than the client's own time limit a request may take.
+/// Extra time that the broker waits for an object store request beyond the store client's own
+/// timeout.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 
 /// The cluster that owns the object store's key prefix, according to the ownership marker object.
@@ -268,7 +270,8 @@ impl RemoteStore {
         ClusterMarker { cluster_id: self.node_context.cluster_id.to_string() }.encode().into()
     }
 
-    /// The error of a write to a prefix that the cluster `owner` owns.
+    /// Builds the error for a write that is refused because another cluster, `owner`, owns the
+    /// object store's key prefix.
     pub(super) fn foreign_error(&self, owner: &str) -> StoreError {
         StoreError::Config(format!(
             "{} belongs to cluster {}, so this cluster ({}) neither uploads nor deletes there",

@@ -48,7 +48,8 @@ impl Uploader {
         Self { remote, concurrency: ConcurrencyLimit::default(), quota: RateLimit::default() }
     }
 
-    /// Uploads the local segment at `base_offset`, as the leader in `leader_epoch`.
+    /// Uploads the local segment that starts at `base_offset` to remote storage. This broker must
+    /// be the partition's leader in `leader_epoch`.
     pub(super) async fn upload(
         &self,
         replica: &Arc<Partition>,

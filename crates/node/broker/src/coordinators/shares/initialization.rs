@@ -23,7 +23,9 @@ pub(super) struct Initializer<'a> {
 }
 
 impl Initializer<'_> {
-    /// Restores the stored share partition, or creates a new one.
+    /// Builds a share partition's in-memory state from `kept`, the state that the share coordinator
+    /// stored. If no start offset was stored, starts at the offset that the group's reset policy
+    /// selects.
     pub(super) async fn shares(
         &self,
         kept: &StoredState,

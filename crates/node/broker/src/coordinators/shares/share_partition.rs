@@ -152,7 +152,7 @@ pub(super) enum TakeResult {
     /// No records were acquired, but some may be available, so the share fetch should try again.
     Again,
     Cold(CacheMiss),
-    /// The next records must be downloaded first.
+    /// The share partition's next records must first be downloaded from remote storage.
     Remote(Deferred),
     Refused(ErrorCode),
 }
@@ -483,8 +483,8 @@ impl LoadedSharePartition {
         self.common.node_context.env.spawn.spawn("write share state", Box::pin(task));
     }
 
-    /// Sends state writes to the share coordinator one at a time, starting with `first`, until no
-    /// changes are pending.
+    /// Writes this share partition's state changes to the share coordinator, one write at a time,
+    /// until no changes are pending. `first` is the first write.
     async fn run_writes(self: Arc<Self>, state_epoch: i32, first: Write) {
         let mut next = Some(first);
         while let Some(write) = next {
@@ -627,7 +627,8 @@ impl LoadedSharePartition {
 }
 
 impl State {
-    /// Unloads a share partition without members once nothing is left to write.
+    /// Unloads this share partition if its group has no members left on this broker and no write is
+    /// in progress.
     fn end_if_retired(&mut self) {
         if matches!(&self.phase, Phase::Serving(it) if it.is_retired && !it.is_busy()) {
             self.phase = Phase::Gone(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -643,7 +644,7 @@ impl State {
         self.readers.push(Arc::downgrade(waiter));
     }
 
-    /// Wakes all waiting fetches.
+    /// Wakes all share fetches that are waiting for records of this share partition.
     fn wake(&mut self) {
         for reader in self.readers.drain(..) {
             if let Some(reader) = reader.upgrade() {

@@ -15,7 +15,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 /// They take about 16 MB.
 const MARKERS_MAX: usize = 500_000;
 
-/// The commits that this node has coordinated since it started.
+/// An in-memory journal of the transaction commits that this node has coordinated since it started.
 #[derive(Debug, Default)]
 pub(crate) struct CommitJournal(OnceLock<Mutex<Entries>>);
 
@@ -24,7 +24,8 @@ struct Entries {
     /// The number of transaction commits since the node started, including those that are not in
     /// the journal.
     count: u64,
-    /// The recorded commits, each with the number of commits before it.
+    /// The recorded transaction commits, each with its sequence number, counted from 0 since the
+    /// node started.
     commits: VecDeque<(u64, Commit)>,
     markers: usize,
 }

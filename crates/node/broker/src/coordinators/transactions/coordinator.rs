@@ -169,9 +169,9 @@ impl Transactions {
         Ok(chosen)
     }
 
-    /// Waits until the commits that have begun here have written all their markers. Returns the
-    /// leader epoch of each partition of `__transaction_state` that this node served throughout, or
-    /// nothing after `timeout`.
+    /// Waits until the transactions that this node is currently committing have written all their
+    /// markers. Returns the leader epoch of each partition of `__transaction_state` that this node
+    /// led during the whole wait. Returns an empty map if `timeout` expires.
     pub(crate) async fn settle_commits(&self, timeout: Duration) -> BTreeMap<i32, i32> {
         let clock = &self.node_context.env.clock;
         let deadline = clock.monotonic() + timeout;

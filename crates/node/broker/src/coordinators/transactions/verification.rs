@@ -38,9 +38,9 @@ pub(crate) struct TransactionalProducer {
 /// appended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Verification {
-    /// The batch is known to belong to the producer's transaction. Without a guard, it continues an
-    /// open transaction. With a guard, it is the transaction's first batch and the coordinator has
-    /// verified it.
+    /// The batch is known to belong to the producer's transaction. `None` means that it continues a
+    /// transaction that is already open in the partition. `Some` holds the verification guard of a
+    /// transaction's first batch, which the coordinator has verified.
     Known(Option<VerificationGuard>),
     /// The transactional batch is appended without verification, because
     /// `transaction.partition.verification.enable` is off.

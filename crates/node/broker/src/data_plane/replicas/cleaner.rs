@@ -49,7 +49,7 @@ pub(crate) struct Cleaner {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The settings with which the cleaner last looked for work.
+    /// The log cleaner settings that were in effect at its last search for logs to compact.
     config: Option<CleanerConfig>,
     in_progress: BTreeSet<TopicPartition>,
     /// Partitions whose logs cannot be compacted. The cleaner skips them until the broker restarts.

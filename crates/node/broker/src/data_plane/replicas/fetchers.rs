@@ -12,7 +12,7 @@ mod request;
 pub(crate) mod session;
 mod shared;
 mod tiered_followers;
-mod unreachable;
+mod unreachable_leaders;
 
 pub(crate) use bootstrap::{BootstrapTarget, RemoteStates};
 

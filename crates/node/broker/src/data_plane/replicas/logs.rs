@@ -5,7 +5,7 @@
 //! metadata log's.
 
 mod deleted_topics;
-mod kept_topics;
+mod undelete_state;
 mod opening;
 pub(crate) mod placement;
 
@@ -51,7 +51,7 @@ pub(crate) struct LogDirectories {
     pub(crate) dirs: Vec<LogDir>,
     metadata_dir: usize,
     state: Mutex<State>,
-    kept: kept_topics::KeptTopics,
+    kept: undelete_state::KeptTopics,
 }
 
 #[derive(Debug, Default)]
@@ -128,7 +128,7 @@ impl LogDirectories {
             metadata_dir: metadata_dir.ok_or_else(none)?,
             state: Mutex::new(State { counts: vec![0; dirs.len()], ..State::default() }),
             dirs,
-            kept: kept_topics::KeptTopics::default(),
+            kept: undelete_state::KeptTopics::default(),
         };
         if !this.dirs.iter().any(|dir| dir.holds_partitions && dir.is_online()) {
             return Err(none());
@@ -179,8 +179,8 @@ impl LogDirectories {
         }
     }
 
-    /// Gives each directory that holds partitions a journal of at most `bytes_max` bytes, unless
-    /// that is 0.
+    /// Starts a write-ahead journal of at most `bytes_max` bytes in each log directory that holds
+    /// partitions. Starts none if `bytes_max` is 0.
     pub(crate) fn start_journals(&self, bytes_max: i64) -> Vec<Arc<Journal>> {
         let Ok(bytes_max @ 1..) = u64::try_from(bytes_max) else { return Vec::new() };
         let start = |dir: &LogDir| {

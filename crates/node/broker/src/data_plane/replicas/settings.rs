@@ -35,8 +35,9 @@ pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &Topic
     settings
 }
 
-/// Adds the partitions of `topic` that self-balancing copies to this broker to `listed`, the
-/// partitions that the topic's own option throttles.
+/// Returns the partitions of `topic` that the follower replication throttle applies to. They are
+/// those in `listed`, which comes from the topic's config, plus those that the partition balancer
+/// is moving to this broker.
 fn with_balancer_moves(
     node: &NodeConfig,
     topic: &TopicName,

@@ -18,7 +18,8 @@ pub(crate) struct Throttles {
     pub(crate) directories: Throttle,
 }
 
-/// One replication throttle.
+/// A byte rate limit on one kind of replication traffic: leader traffic, follower traffic or moves
+/// between log directories.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     state: Mutex<State>,

@@ -139,12 +139,12 @@ fn with_prefix(acl: &Acl, prefix: &str) -> Acl {
     }
 }
 
-/// The group ids or transactional ids to which a cluster link may apply ACLs.
+/// Computes the group ids or transactional ids to which a cluster link may apply ACLs.
 ///
-/// An id is included if the source cluster has it or has an ACL on it, and no local application
-/// uses it. The prefix of an allow ACL is included if no local id starts with it, so that
-/// applications can use new ids after a failover. If `listed` is `None`, because the ids could not
-/// be listed, nothing new is included.
+/// An id is included if it exists in the source cluster or is named by an ACL there, unless a local
+/// application uses it. The prefix of an allow ACL is included if no local id starts with it, so
+/// that applications can use new ids after a failover. `listed` holds each cluster's existing ids.
+/// If it is `None`, because listing them failed, nothing new is included.
 fn scope_of(
     inputs: &Inputs<'_>,
     selected: &[Acl],
@@ -204,7 +204,8 @@ fn is_of_type(principal: &str, principal_type: &str) -> bool {
     principal.split_once(':').is_some_and(|(found, _)| found == principal_type)
 }
 
-/// The role memberships that the ACLs of a cluster link's source cluster define.
+/// The members of each role, such as `Role:temps`, in a cluster link's source cluster. Role
+/// membership is stored as ACLs.
 struct Roles<'a> {
     /// The membership ACLs by role principal, such as `Role:temps`.
     members: BTreeMap<&'a str, Vec<&'a Acl>>,

@@ -1,4 +1,5 @@
-//! Lists the topics, groups and transactional ids that decide how far a link's ACLs may reach.
+//! Lists the topics, groups and transactional ids that determine which resources a cluster link's
+//! copied ACLs may cover.
 
 use super::plan::{Inventory, Names};
 use crate::links::broker_handles::Shared;

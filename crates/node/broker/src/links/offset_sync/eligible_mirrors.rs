@@ -11,7 +11,8 @@ use keld_types::{ErrorCode, LeaderEpoch, TopicId, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The size of the range of leader epochs reserved for each generation of mirror topics.
+/// The number of leader epochs in one block. A mirror topic uses leader epochs from a higher block
+/// than its source topic, so a batch's epoch shows in which cluster it was written.
 const EPOCH_BLOCK: i32 = 1_000_000;
 
 /// How a topic became a mirror topic, which determines whether clients could have written to it
@@ -21,7 +22,8 @@ pub(super) enum MirrorOrigin {
     /// The cluster link created the topic as a mirror, so clients have never written to it.
     AlwaysMirror,
     /// The source topic is itself a former mirror, as after a failback to the former primary
-    /// cluster. The source cluster wrote its own records in the leader epochs from `takeover` on.
+    /// cluster. `takeover` is the first leader epoch in which clients wrote directly to the source
+    /// topic.
     Reversed { takeover: LeaderEpoch },
     /// The mirror topic was failed over, which made it writable, and was later made a mirror of its
     /// old source topic again.
@@ -49,9 +51,9 @@ pub(super) struct Mirrors {
 }
 
 impl Mirrors {
-    /// Loads the cluster link's mirror topics that still match their source topics, together with
-    /// the source cluster's metadata. Fails if another cluster answers at the source's address.
-    /// Skips topics that were recreated, because their offsets refer to other records.
+    /// Loads the source cluster's metadata and the cluster link's mirror topics. Skips a mirror
+    /// whose source topic was recreated, because that topic's offsets refer to other records. Fails
+    /// if another cluster answers at the source's address.
     pub(super) async fn load(
         shared: &Shared,
         link: &Link,
@@ -119,9 +121,12 @@ impl Mirrors {
     }
 }
 
-/// Infers from leader epochs how a topic became a mirror. `mirror_epoch` of a newly created mirror
-/// is the first epoch reserved for this cluster above the source topic's. If the topic mirrors its
-/// old source again after a failover, `mirror_epoch` is above the topic's own last epoch instead.
+/// Infers from leader epochs how a topic became a mirror. `mirror_epoch` is the topic's
+/// `keld.mirror.epoch`, and `source_epoch` is the source topic's leader epoch.
+///
+/// For a topic created as a mirror, `mirror_epoch` is the first epoch above `source_epoch` that is
+/// reserved for this `cluster`. For a topic that was failed over and then made a mirror of its old
+/// source again, it is above the topic's own last epoch instead.
 fn history(mirror_epoch: LeaderEpoch, source_epoch: LeaderEpoch, cluster: &str) -> MirrorOrigin {
     if mirror_epoch <= source_epoch || mirror_epoch.get() <= 0 {
         MirrorOrigin::Pending

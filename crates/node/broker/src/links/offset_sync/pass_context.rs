@@ -1,14 +1,16 @@
-//! The inputs of one offset sync pass, and the problems that it reports for a group.
+//! The inputs of one run of a cluster link's group offset sync, and the messages for groups whose
+//! offsets it cannot copy.
 
 use super::eligible_mirrors::Mirrors;
-use super::listing::GroupKind;
+use super::group_listing::GroupKind;
 use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
 use crate::links::source::Source;
 use keld_client::ClientError;
 use keld_types::{ErrorCode, GroupId};
 
-/// The problem reported for a group with offsets on a topic whose failback has only just begun.
+/// The message that a cluster link reports for a group whose offsets it cannot sync yet, because
+/// the failback of one of the group's topics has only just begun.
 pub(super) const PENDING: &str =
     "the link has not matched the topic with its source yet; see `keld link describe`";
 

@@ -1,7 +1,9 @@
-//! Decides, without I/O, which of a group's positions the link may replace.
+//! Decides, without I/O, which of a consumer group's offsets a cluster link may overwrite with
+//! those of the source cluster.
 //!
-//! Invariant: once a client has committed on any of the link's mirrors, the group has moved. The link
-//! then only adds missing positions and replaces those left over from before a failback.
+//! Invariant: once a client has committed an offset on any of the link's mirror topics, the group
+//! counts as moved to this cluster. The link then only adds missing offsets and replaces those left
+//! over from before a failback.
 
 use super::eligible_mirrors::MirrorOrigin;
 use keld_coordinator::{OffsetOrigin, StoredOffset};
@@ -18,8 +20,8 @@ pub(super) enum Owner {
     Link,
     /// A client committed the offset on this mirror topic, so the cluster link never changes it.
     Client,
-    /// A client may have committed the offset on a mirror topic, so the cluster link only moves it
-    /// forwards.
+    /// It is unknown whether a client or the cluster link committed the offset on the mirror topic,
+    /// so the link only moves it forwards.
     Unknown,
     /// The group's offset was committed before the topic was failed back to being a mirror, so it
     /// may refer to records that have been truncated since.
@@ -145,7 +147,9 @@ mod tests {
     use super::*;
     use keld_types::{PartitionIndex, TopicName};
 
-    /// Builds a group's test offsets for a mirror partition that ends at offset 100.
+    /// Builds a group's offsets on a mirror partition for a test. `here` is its offset in this
+    /// cluster, with who wrote it, and `source` is its offset in the source cluster. The partition
+    /// ends at offset 100.
     fn position(here: Option<(i64, Owner)>, source: Option<i64>) -> Position {
         Position {
             here: here.map(|(offset, owner)| (Offset::new(offset), owner)),

@@ -1,7 +1,8 @@
-//! Syncs the start offsets of a share group.
+//! Copies a share group's start offsets from a cluster link's source cluster.
 //!
-//! The share coordinator stores the epoch of the last partition leader that loaded the state. A
-//! mirror's own epoch there proves that the group has fetched from the mirror.
+//! The share coordinator stores the leader epoch of the last partition leader that loaded the
+//! group's state. If that epoch is one that this cluster uses for the mirror topic, the group has
+//! fetched from the mirror.
 //!
 //! A start offset is advanced by WriteShareGroupState with the epochs that were just read. That
 //! write never moves backwards, and is fenced if a consumer has fetched meanwhile.
@@ -100,8 +101,8 @@ async fn source_offsets(pass: &Pass<'_>, visit: &GroupSync) -> Result<SourceOffs
     Ok(offsets.collect())
 }
 
-/// Returns a share group's epoch in this cluster, and its state on the link's mirror partitions,
-/// read after that epoch.
+/// Reads a share group's epoch in this cluster, and then the group's state on the cluster link's
+/// mirror partitions. Returns both.
 async fn local_states(pass: &Pass<'_>, group: &GroupId) -> Result<(Option<i32>, States), String> {
     let found = pass.shared.groups.read_shard(group.as_str(), |shard| {
         (shard.share_group_epoch(group), shard.shared_topics(group.as_str()).unwrap_or_default())
@@ -181,8 +182,8 @@ async fn positions(
     positions
 }
 
-/// Moves a share group's start offsets on mirror partitions forwards. Does not do so if the group
-/// has fetched or was reset since its state `states` was read.
+/// Advances a share group's start offsets on mirror partitions to `starts`. `states` is the group's
+/// state as read earlier. The change is rejected if the group has fetched or was reset since then.
 async fn advance(
     pass: &Pass<'_>,
     group: &GroupId,

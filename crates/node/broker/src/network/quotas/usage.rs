@@ -16,7 +16,8 @@ const DEBT_WINDOWS_MAX: i64 = 100;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct QuotaDelay {
     pub(crate) wait: Duration,
-    /// Kafka's name of the quota, or the name of the topic option.
+    /// The name of the quota that caused the throttling: Kafka's name for a client quota, or the
+    /// config name for a topic quota.
     pub(crate) quota: &'static str,
     /// The quota limit that caused the throttling, truncated to an integer.
     pub(crate) limit: u64,

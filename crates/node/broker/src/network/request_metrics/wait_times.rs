@@ -10,7 +10,8 @@ use keld_wire::ApiKey;
 pub(crate) enum WaitKind {
     /// The request did not wait for anything, because its handler responded immediately.
     Nothing,
-    /// The request's whole handling time counts as waiting for another component.
+    /// The handler gave no details of what it waited for, so the latency metrics count the
+    /// request's whole handling time as waiting.
     Others,
     /// A fetch waited for records. It began reading at `since`, its disk reads finished at `read`,
     /// and it stopped waiting at `until`.

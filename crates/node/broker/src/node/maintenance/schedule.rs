@@ -24,8 +24,7 @@ pub(crate) struct Checks {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NextDue {
     Never,
-    /// This kind of log maintenance, such as retention, must process the partition on its very next
-    /// run.
+    /// The partition is due at the next run of this kind of log maintenance, such as retention.
     Soon,
     /// This kind of log maintenance must process the partition on its first run at or after this
     /// wall-clock time, in milliseconds.
@@ -36,8 +35,8 @@ pub(crate) enum NextDue {
 /// checks that did not run are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DueTimes {
-    /// When the partition next needs a flush or a removal of files. Every maintenance round handles
-    /// these.
+    /// When the partition's log next needs a flush, or has obsolete files to remove. Every
+    /// maintenance round checks this time.
     pub(crate) chore: NextDue,
     pub(crate) checkpoint: NextDue,
     pub(crate) retention: NextDue,

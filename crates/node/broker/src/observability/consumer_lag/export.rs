@@ -45,7 +45,8 @@ pub(super) fn escape(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// The limit on the number of series in one scrape.
+/// Counts how many more consumer lag series fit in one Prometheus scrape, and how many were
+/// omitted.
 #[derive(Debug)]
 pub(super) struct SeriesBudget {
     left: usize,

@@ -20,16 +20,18 @@ const SKIPPED_BATCHES_MAX: usize = 1_000;
 /// The maximum number of page cache misses while reading one batch for a consumer lag measurement.
 const CACHE_MISSES_MAX: usize = 16;
 
-/// The records of a batch are not decoded if their timestamps differ by at most this many
-/// milliseconds.
+/// The precision of the consumer lag in time, in milliseconds. If a batch's timestamps differ by at
+/// most this much, its largest timestamp stands for all its records, so that they need not be
+/// decoded.
 const PRECISION_MS: u64 = 1_000;
 
 /// The timestamps of the records in one batch that consumers can see.
 #[derive(Debug)]
 struct BatchTimes {
     next_offset: i64,
-    /// Pairs of an offset and a timestamp, in ascending order of offset. The timestamp applies to
-    /// every consumer position after the previous pair's offset, up to this pair's.
+    /// The timestamp of the first unread record for each consumer position in the batch, as
+    /// `(offset, timestamp)` pairs in ascending offset order. A position uses the first pair whose
+    /// offset is at or above it.
     times: Vec<(i64, i64)>,
 }
 

@@ -79,7 +79,8 @@ fn topic_labels(group: &GroupLag, topic: &TopicLag) -> String {
     format!("consumergroup=\"{}\",topic=\"{}\"", escape(group.id.as_str()), topic.name)
 }
 
-/// Renders this node's share of `kafka_brokers` and the `kafka_topic_*` metrics.
+/// Renders the `kafka_brokers` and `kafka_topic_*` series that this node is responsible for. Each
+/// series is exported by only one node of the cluster.
 pub(super) fn topics(
     image: &ClusterImage,
     node: BrokerId,

@@ -25,8 +25,9 @@ use std::time::Duration;
 /// most twice, so a scrape stays well below Prometheus' default timeout of 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a leader reads its logs for one request. Records that it has not found by then are
-/// unknown. The pages that it has read stay cached, so the next measurement gets further.
+/// How long a partition leader reads its logs to answer one consumer lag query. A group's first
+/// unread record is reported as unknown if it is not found in that time. The pages read so far stay
+/// cached, so the next measurement gets further.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The ListOffsets timestamp that requests the latest offset.
@@ -111,7 +112,8 @@ impl Leaders {
         found
     }
 
-    /// Answers `queries` from the logs that this node leads.
+    /// Answers the consumer lag `queries` by reading the logs of the partitions that this node
+    /// leads.
     pub(super) async fn ask_locally(&self, queries: Vec<UnreadQuery>) -> Results {
         let env = &self.node_context.env;
         let (partitions, clock) = (Arc::clone(&self.partitions), Arc::clone(&env.clock));

@@ -46,7 +46,8 @@ pub(super) struct TopicLag {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PartitionLag {
     pub(super) index: PartitionIndex,
-    /// `None` if the share coordinator did not respond.
+    /// The group's committed offset or share group start offset in this partition. `None` if the
+    /// share coordinator did not respond.
     pub(super) position: Option<Position>,
     /// The lag in offsets, as Kafka's tools compute it.
     pub(super) records: Option<i64>,
@@ -58,8 +59,8 @@ pub(super) struct PartitionLag {
 pub(super) struct Position {
     /// The committed offset, or a share group's start offset.
     pub(super) offset: i64,
-    /// The number of records after this position that the share group has already finished with,
-    /// and that therefore do not count as lag.
+    /// The number of records beyond the share group's start offset that the group has already
+    /// completed. They do not count as lag.
     pub(super) completed: i64,
 }
 

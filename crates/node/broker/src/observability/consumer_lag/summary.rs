@@ -30,11 +30,12 @@ pub(super) struct Baselines(Vec<Baseline>);
 struct Baseline {
     at: Monotonic,
     ends: BTreeMap<TopicPartition, Option<i64>>,
-    /// The progress of each group whose lag was known in this earlier measurement.
+    /// Each consumer group's total position and lag in this earlier lag measurement. Groups whose
+    /// lag was unknown are omitted.
     groups: BTreeMap<GroupId, Progress>,
 }
 
-/// Sums over the partitions that a group consumes.
+/// A consumer group's position and lag, each summed over the partitions that it consumes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     partitions: usize,

@@ -75,7 +75,7 @@ pub(super) struct PreviousScrape {
     shrinks: u64,
     expands: u64,
     unclean: u64,
-    /// The time and the metadata log's end offset at the previous scrape.
+    /// The time of the previous Prometheus scrape, and the metadata log's end offset at that time.
     quorum: Option<(Monotonic, i64)>,
     tally: QuorumMetrics,
     latencies: BTreeMap<(&'static str, &'static str), [u64; BUCKETS]>,

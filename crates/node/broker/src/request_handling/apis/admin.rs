@@ -26,7 +26,7 @@ pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 
-use crate::catalog::Catalog;
+use crate::restore_catalog::Catalog;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;

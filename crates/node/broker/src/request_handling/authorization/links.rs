@@ -32,7 +32,8 @@ pub(super) struct ConfigChange<'a> {
     /// The config values that the request sets, by config name. A value of `None` deletes the
     /// config.
     options: BTreeMap<&'a str, Option<&'a str>>,
-    /// Whether the options that the request omits are removed, as in AlterConfigs.
+    /// Whether the request replaces the resource's whole configuration, as AlterConfigs does, so
+    /// that the configs that it omits are removed.
     replaces_all: bool,
 }
 

@@ -262,7 +262,8 @@ impl Metered {
         &self.quota_cache.quotas
     }
 
-    /// Charges the request time quota and returns the throttle time.
+    /// Charges this request's handling time to the client's request time quota, and returns the
+    /// throttle time.
     fn time(&self, now: Monotonic) -> QuotaDelay {
         self.quota_cache.charge(QuotaKind::Time, self.spent.as_secs_f64() * 100.0, now)
     }

@@ -56,7 +56,8 @@ pub(crate) const fn is_change(key: ApiKey) -> bool {
 struct ChangedResource {
     kind: &'static str,
     name: String,
-    /// The changed properties, each with its name, old value and new value.
+    /// The resource's changed attributes, such as its configs. Each has its name, old value and new
+    /// value.
     values: Vec<Value>,
 }
 

@@ -166,8 +166,8 @@ fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
     assert_eq!(cluster.values(1), ["new"]);
 }
 
-/// A starting broker first replays old metadata, in which its partition had another topic id and
-/// was assigned to another broker for a while. That must not change its data.
+/// Tests that a starting broker's data is unchanged while it replays old metadata. In that metadata
+/// its partition had another topic id, and was assigned to another broker for a while.
 #[test]
 fn the_past_changes_nothing_on_the_disk() {
     let mut cluster = Cluster::new(2);

@@ -354,7 +354,9 @@ fn alter(cluster: &Cluster, (resource_type, name): Resource, changes: &Changes) 
     (result.error_code != ErrorCode::NONE).then(|| format!("{result:?}"))
 }
 
-/// Runs `checks` in order, and fails with all that do not hold. `observe` shows the settings.
+/// Applies the config changes of each check to `resource`, in order. A check passes if its expected
+/// text appears in the output of `observe` only after the changes. Panics with a list of all failed
+/// checks.
 fn assert_effects(
     cluster: &Cluster,
     resource: Resource,

@@ -1,6 +1,7 @@
-//! A follower whose log has become shorter than its recovery point fetches the rest again.
+//! Tests that a follower refetches the missing records if its log has become shorter than its
+//! recovery point.
 
-use super::own_writes::write;
+use super::read_your_writes::write;
 use super::{Cluster, ErrorCode};
 use crate::tests::support::eligible_replicas_on;
 use keld_env::sim::SimDisk;
@@ -10,7 +11,8 @@ use std::path::Path;
 
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 
-/// The segment's bytes. A broker removes the file if it was emptied.
+/// The contents of the test partition's segment file. Empty if the file is missing, because a
+/// broker removes a segment file that was emptied.
 fn content(disk: &SimDisk) -> Vec<u8> {
     disk.content(Path::new(SEGMENT)).unwrap_or_default()
 }

@@ -76,7 +76,7 @@ impl Cluster {
         replica.and_then(|replica| replica.with_log(|log| log.size_bytes())).unwrap_or(0)
     }
 
-    /// Creates topic `t` on broker 1 and fills it with `megabytes`.
+    /// Creates topic `t` on broker 1 and writes `megabytes` MB of records to it.
     fn fill(&self, megabytes: usize) {
         self.create(1, &[&[1]]);
         let value = "x".repeat(50_000);

@@ -1,4 +1,5 @@
-//! Dead-letter records are written once, however members leave and state writes fail.
+//! Tests that each dead-letter record is written exactly once, even if group members leave or state
+//! writes fail.
 
 use super::{MemoryPersister, Served};
 use crate::controller_client::{ControllerClient, TopicCreator};
@@ -47,7 +48,8 @@ impl StatePersister for Failing {
     }
 }
 
-/// A node whose group `g` has the dead-letter topic `dlq.t`. Member `m` has rejected three records.
+/// Starts a node whose share group `g` has the dead-letter topic `dlq.t`, and lets member `m`
+/// reject three records. The first `failures` state writes that archive those records fail.
 fn after_three_rejections(failures: usize) -> Served {
     let mut node = Served::new();
     node.world.create("dlq.t", 1, &[("errors.deadletterqueue.group.enable", "true")]);
@@ -92,7 +94,8 @@ fn after_three_rejections(failures: usize) -> Served {
     node
 }
 
-/// The number of dead-letter records after another member has loaded the share partition.
+/// Lets a second group member fetch, which reloads the share partition, and then returns the number
+/// of records in the dead-letter topic.
 fn count_after_reload(node: &Served) -> i64 {
     node.world.run_for(Duration::from_secs(10));
     assert_eq!(node.fetch(node.next("n", 0, &[]), 2), (ErrorCode::NONE, vec![]));

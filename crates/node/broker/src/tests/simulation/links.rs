@@ -1,11 +1,13 @@
-//! Two clusters of three nodes, joined by cluster links, under faults that a seed decides.
+//! Simulates two clusters of three nodes, named west and east and joined by cluster links. A random
+//! seed decides which faults are injected.
 //!
-//! An [`operator`] mirrors a topic from west to east, adds partitions, moves a group, and promotes or
-//! fails over. Then it fails west back, and promotes again. The [`oracle`] knows every acknowledged
-//! record and committed offset, and checks them against the reported lag and after each promotion.
+//! An [`operator`] mirrors a topic from west to east, adds partitions, moves a group, and promotes
+//! or fails over the mirror. Then it makes west a mirror of east (failback), and promotes west
+//! again. The [`oracle`] knows every acknowledged record and committed offset. It checks them
+//! against the reported lag and after each promotion.
 //!
-//! `KELD_SIM_LINK_SEEDS` is the number of seeds; `KELD_SIM_BASE` and `KELD_SIM_SEED` work as for the
-//! five-node simulation.
+//! `KELD_SIM_LINK_SEEDS` is the number of seeds; `KELD_SIM_BASE` and `KELD_SIM_SEED` work as for
+//! the five-node simulation.
 
 mod faults;
 mod operator;

@@ -23,8 +23,8 @@ pub(super) struct MetadataLogs {
     states: BTreeMap<i32, Vec<u8>>,
     /// The base offset and checksum of each batch that was seen committed in the metadata log.
     committed: Vec<(i64, u32)>,
-    /// The highest metadata log high watermark seen for each process, by node id and process
-    /// number.
+    /// The highest value seen of each process's metadata log high watermark. The key is the node id
+    /// and the number of times that the node has been started.
     reached: BTreeMap<(i32, u64), i64>,
 }
 

@@ -1,9 +1,10 @@
-//! A second cluster, of one node, that mirrors the first by a link while both have faults.
+//! Simulates a second, one-node cluster that mirrors the main simulated cluster through a cluster
+//! link, while faults are injected into both.
 //!
-//! At any moment the mirror must equal what was committed, batch for batch, and must have every record
-//! that was acknowledged before the time that the link reports. At the end the topics are failed over,
-//! whatever the state of the source, and clients append to them. [`super::links`] covers promotion,
-//! failback and groups.
+//! At any moment the mirror must equal what the source committed, batch for batch. It must also
+//! have every record that was acknowledged before the time up to which the link reports being
+//! caught up. At the end the topics are failed over, whatever the state of the source, and clients
+//! append to them. [`super::links`] covers promotion, failback and groups.
 
 use super::clients::{Key, RESPONSE_TIMEOUT};
 use super::nodes::{SECOND, Slot, host, planned_properties};
@@ -39,7 +40,8 @@ pub(super) struct Mirror {
     has_link: bool,
     /// How many batches of each mirror partition have been verified as equal to the source's.
     verified: BTreeMap<Key, usize>,
-    /// Snapshots of the acknowledged end offsets, with their times.
+    /// Snapshots of the offset after each source partition's last acknowledged record, each with
+    /// the time at which it was taken.
     acknowledged: VecDeque<(Monotonic, BTreeMap<Key, i64>)>,
 }
 

@@ -84,7 +84,7 @@ struct Led {
     in_sync: usize,
 }
 
-/// The current state of a replica.
+/// The current state of a replica, as the simulation's invariant checker reads it.
 struct Replica {
     node: i32,
     life: u64,
@@ -275,7 +275,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Extends the committed history up to this replica's high watermark.
+    /// Adds this replica's batches below its high watermark to the simulation's record of the
+    /// partition's committed batches.
     fn learn(&mut self, key: Key, replica: &Replica) -> Result<(), String> {
         let truth = self.truths.entry(key).or_default();
         if replica.high_watermark <= truth.end {
@@ -348,8 +349,9 @@ impl Oracle {
         Ok(())
     }
 
-    /// Compares a mirror partition with the committed history, from batch number `verified` on.
-    /// Returns how many more batches are equal.
+    /// Compares the mirror partition `key` on `node` with the source cluster's committed batches.
+    /// Skips the first `verified` batches, which were compared earlier. Returns how many further
+    /// batches match.
     pub(super) fn compare_mirror(
         &self,
         key: Key,

@@ -1,5 +1,5 @@
-//! Runs one seed: the cluster starts, clients work under faults, and after healing the cluster must
-//! converge.
+//! Runs the five-node simulation for one random seed. The cluster starts, and clients work while
+//! faults are injected. Once the faults end, the cluster must converge.
 
 use super::clients::{Clients, Topic};
 use super::mirror::Mirror;
@@ -374,7 +374,8 @@ impl World {
         Ok(())
     }
 
-    /// Blocks exactly those connections of the simulated network that are listed in `cuts`.
+    /// Applies the injected network partitions in `self.cuts` to the simulated network, and
+    /// unblocks all other connections.
     fn cut_links(&self) {
         let net = self.simulation.net();
         net.heal();

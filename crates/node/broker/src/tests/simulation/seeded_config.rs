@@ -1,4 +1,5 @@
-//! The choices that a seed makes before the run: the cluster, its topics and the kinds of faults.
+//! The random choices that a simulation makes from its seed before it runs: the cluster layout, the
+//! topics and the kinds of faults.
 
 use keld_env::sim::SplitMix;
 use std::ops::RangeInclusive;
@@ -78,7 +79,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Moves the controllers to three nodes of their own.
+    /// Returns this simulation plan with the controllers on three dedicated nodes instead of on the
+    /// brokers.
     pub(super) fn with_dedicated_controllers(self) -> Self {
         Self { voters: DEDICATED_CONTROLLERS, ..self }
     }

@@ -1,4 +1,5 @@
-//! Three whole nodes with tiered topics, under faults of the nodes and of the object store.
+//! Simulates three whole nodes with tiered topics, while faults are injected into the nodes and the
+//! object store.
 //!
 //! Producers write, and readers fetch random old offsets and look up timestamps. Meanwhile nodes
 //! are killed, paused and cut off, replicas move, and the store delays, fails, loses responses,

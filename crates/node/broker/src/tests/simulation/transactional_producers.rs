@@ -136,7 +136,8 @@ impl TransactionalProducers {
         }
     }
 
-    /// Sends a request to the coordinator of `key` until `take` accepts the response.
+    /// Sends a request to the coordinator of the group or transactional id `key`, and retries until
+    /// the callback `take` accepts the response. `kind` is the FindCoordinator key type.
     async fn ask<R: Rpc, T>(
         &self,
         kind: i8,
@@ -303,7 +304,8 @@ impl TransactionalProducers {
         }
     }
 
-    /// Reads a partition from its start to its end, where no transaction may be open for long.
+    /// Reads all committed records of partition `index`. Fails if an open transaction keeps it from
+    /// reaching the high watermark for too long.
     async fn read(&self, index: i32) -> Result<Vec<Written>, String> {
         let key: Key = (self.topic, index);
         let (mut position, mut written) = (0, Vec::new());
@@ -359,7 +361,8 @@ impl TransactionalProducers {
         found.ok().filter(|offset| *offset >= 0)
     }
 
-    /// The final check: compares the logs and offsets with the outcomes that the clients saw.
+    /// Checks, at the end of the simulation, that the partitions' records and the groups' committed
+    /// offsets match the transaction outcomes that the producers saw.
     pub(super) async fn check(self: Arc<Self>) -> Result<(), String> {
         let first = self.read(0).await?;
         self.compare(0, &first)?;
@@ -420,7 +423,8 @@ fn of(written: &[Written], number: u32) -> Vec<i32> {
     written.iter().filter(|one| one.0 == number).map(|one| one.1).collect()
 }
 
-/// Filters out aborted records, as a client does, and returns the next position.
+/// Appends the fetched records in `data` to `written`, skipping those of aborted transactions as a
+/// `read_committed` consumer does. Returns the next offset to fetch.
 fn take_committed(
     data: &PartitionData,
     position: i64,

@@ -45,9 +45,9 @@ const ENTRIES_MAX: usize = 4096;
 /// The hit, miss and size counters of the cache of remote segment chunks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CacheStats {
-    /// The reads that found their chunk cached.
+    /// The number of remote reads that were served from the chunk cache without a download.
     pub(crate) hits: u64,
-    /// The reads that waited for a download.
+    /// The number of remote reads that missed the chunk cache and waited for a download.
     pub(crate) misses: u64,
     /// The size of the cached chunks, without those that are read in place.
     pub(crate) bytes: u64,

@@ -20,7 +20,8 @@ const GROUP_BYTES: usize = 4 << 10;
 pub(super) enum ChunkData {
     /// A file of the cache.
     File(Arc<dyn File>),
-    /// The object itself, in a local directory, and the chunk's position in it.
+    /// The chunk is read directly from the segment's file, because the object store is a local
+    /// directory. Holds that file and the chunk's byte position in it.
     InPlace(Arc<dyn File>, u64),
     /// The chunk is kept in memory, because the disk is short of space or has failed.
     Memory(Bytes),
@@ -33,13 +34,14 @@ pub(super) struct BatchTable {
     offsets: Range<Offset>,
     length: usize,
     has_transactions: bool,
-    /// Whether the batches' offsets and leader epochs, which no checksum covers, match the
-    /// segment's offset index and metadata exactly. They can differ in an undamaged segment after
-    /// compaction or in a legacy record format.
+    /// Whether the batches' offsets and leader epochs exactly match the remote segment's offset
+    /// index and metadata. No checksum covers those fields. A mismatch does not prove damage,
+    /// because compaction and legacy record formats can also cause one.
     pub(super) is_as_predicted: bool,
 }
 
-/// A run of consecutive batches in a chunk, which is one entry of the chunk's sparse index.
+/// One entry of the sparse index of a cached remote segment chunk. It describes a run of
+/// consecutive record batches.
 #[derive(Clone, Copy, Debug)]
 struct Group {
     position: usize,
@@ -57,7 +59,7 @@ pub(super) struct Chunk {
 /// A failed read of a cached chunk.
 #[derive(Debug)]
 pub(super) enum ChunkError {
-    /// The range is not in the page cache.
+    /// The requested bytes of the chunk's file are not in the page cache.
     Cold(CacheMiss),
     Io(io::Error),
     /// A batch matches its checksum, but its records cannot be decoded.

@@ -5,7 +5,7 @@
 
 use super::chunk::{BatchTable, Chunk, ChunkData};
 use super::error::ReadFault;
-use super::in_place;
+use super::local_store_reads;
 use super::layout::Layout;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
@@ -29,7 +29,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 /// `keld.remote.cache.chunk.bytes` only by one batch or one interval of the offset index.
 const CHUNK_BYTES_MAX: u64 = 256 << 20;
 
-/// How a server and a directory reject a range that starts after the end of an object.
+/// The error texts with which an HTTP object store and a local directory store reject a byte range
+/// that starts after the end of an object.
 const PAST_END: [&str; 2] = ["HTTP 416", "Wanted range starting at"];
 
 /// The part of a fully uploaded remote segment that matches a replica's leader epoch history.
@@ -60,13 +61,13 @@ impl Span {
     }
 }
 
-/// Sends the requests of remote reads, and reports missing and damaged objects.
+/// Downloads remote segment data from the object store, and reports missing and damaged objects.
 #[derive(Debug)]
 pub(super) struct Downloader {
     pub(super) node_context: Arc<NodeContext>,
     storage: Arc<RemoteStorage>,
-    /// For each segment whose `.log` object is reported as faulty, a byte position within the chunk
-    /// that could not be read.
+    /// For each remote segment whose `.log` object is reported as missing or damaged, a byte
+    /// position within the chunk that could not be read.
     failed_chunks: Mutex<BTreeMap<Uuid, u64>>,
     /// The object store's local directory, if chunks can be read directly from its files instead of
     /// being cached. Set once that has been checked.
@@ -280,8 +281,8 @@ impl Downloader {
         let (node_context, root) = (Arc::clone(&self.node_context), Arc::clone(&self.in_place));
         let (key, layout) = (span.log_key(), Arc::clone(layout));
         let open = move || {
-            let root = root.get_or_init(|| in_place::directory(&node_context)).as_ref()?;
-            in_place::open(node_context.env.disk.as_ref(), &root.join(key), &layout, index)
+            let root = root.get_or_init(|| local_store_reads::directory(&node_context)).as_ref()?;
+            local_store_reads::open(node_context.env.disk.as_ref(), &root.join(key), &layout, index)
         };
         self.node_context.env.block("verify a chunk", open).await?
     }

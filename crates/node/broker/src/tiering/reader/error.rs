@@ -9,7 +9,8 @@ use keld_env::BoxFuture;
 use keld_replication::PartitionError;
 use keld_types::{ErrorCode, InjectedBug, Offset};
 
-/// A future that completes when a deferred read is worth repeating.
+/// A future that completes when a read from remote storage that had no result yet should be
+/// retried.
 pub(crate) type Wakeup = Shared<BoxFuture<()>>;
 
 /// A failure of the store or the segment metadata.
@@ -33,7 +34,8 @@ pub(crate) enum ReadFault {
 }
 
 impl ReadFault {
-    /// Whether the fault ends once this broker has the current segment metadata.
+    /// Whether this remote read failed only because the broker's remote segment metadata is still
+    /// loading or out of date. Such a failure ends once the metadata has caught up.
     pub(crate) fn is_of_metadata(&self) -> bool {
         matches!(self, Self::MetadataLoading | Self::NoSegment { .. })
     }
@@ -57,7 +59,8 @@ impl ReadFault {
 #[derive(Clone, Debug)]
 pub(crate) struct Deferred {
     pub(crate) wakeup: Wakeup,
-    /// The fault to report if the caller stops waiting. `None` while a download is in flight.
+    /// The remote storage error to report if the caller stops waiting for the read. `None` while a
+    /// download is in flight.
     pub(crate) fault: Option<ReadFault>,
 }
 

@@ -187,8 +187,8 @@ impl RemoteReader {
         }
     }
 
-    /// Repeats `attempt` until it succeeds. Gives up after `timeout`, or at the first fault of the
-    /// store.
+    /// Repeats the remote read `attempt` until it succeeds. Gives up after `timeout`, or at the
+    /// first failure of the object store.
     pub(super) async fn settle<T>(
         &self,
         timeout: Duration,

@@ -76,7 +76,8 @@ impl Layout {
         })
     }
 
-    /// The offset after the uploaded segment, at which its producer snapshot was taken.
+    /// The end offset (exclusive) of the remote segment as it was uploaded. The segment's producer
+    /// snapshot was taken at this offset.
     pub(super) fn end(&self) -> Offset {
         self.uploaded.end_offset.next()
     }

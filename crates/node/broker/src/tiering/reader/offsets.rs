@@ -15,11 +15,14 @@ use std::time::Duration;
 /// A ListOffsets query that covers both tiers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TieredQuery {
-    /// The highest offset in remote storage (−5).
+    /// The highest offset in remote storage, which ListOffsets requests with the special timestamp
+    /// −5.
     LastTiered,
-    /// The first offset that is not uploaded yet (−6).
+    /// The first offset that is not uploaded to remote storage yet, which ListOffsets requests with
+    /// the special timestamp −6.
     PendingUpload,
-    /// The record with the largest timestamp (−3).
+    /// The record with the largest timestamp, which ListOffsets requests with the special timestamp
+    /// −3.
     MaxTimestamp,
     /// The first record whose timestamp is at or after the given one.
     Timestamp(i64),
@@ -196,8 +199,9 @@ impl RemoteReader {
     }
 
     /// Finds the first record with the largest timestamp, in the local log or in remote storage. A
-    /// segment's largest timestamp can belong to a deleted or invisible record. `ceiling` is
-    /// lowered to exclude such segments from the rest of the search.
+    /// segment's largest timestamp can belong to a deleted or invisible record. In that case
+    /// `ceiling`, the upper bound on the timestamps still considered, is lowered and the search
+    /// continues.
     fn max_timestamp(
         &self,
         lookup: &OffsetLookup<'_>,

@@ -48,7 +48,8 @@ pub(crate) enum MoveError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CopyProgress {
     pub(crate) bytes: usize,
-    /// Whether the copy has caught up with the end of the replica's log.
+    /// Whether the replica's copy in the new log directory has caught up with the end of the
+    /// original log.
     pub(crate) is_at_end: bool,
 }
 

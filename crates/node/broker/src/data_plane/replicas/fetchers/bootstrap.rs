@@ -42,7 +42,7 @@ pub(crate) struct BootstrapTarget {
     pub(crate) log_start: Offset,
     /// The lowest offset at which the follower's local log may begin.
     pub(crate) offset: Offset,
-    /// The leader epoch of the record before `offset`.
+    /// The leader epoch of the last record before the offset in the field `offset`.
     pub(crate) epoch: LeaderEpoch,
     /// The end offset, in the leader's log, of the leader epoch in the field `epoch`.
     pub(crate) epoch_end: Offset,
@@ -106,7 +106,8 @@ impl Bootstraps {
         Arc::new(Self { node_context, remote, permits: Semaphore::new(CONCURRENCY) })
     }
 
-    /// Whether an empty follower skips all uploaded records, even those that the leader still has.
+    /// Whether an empty follower starts its log after all records in remote storage, even if the
+    /// leader still has some of them on its disk.
     pub(super) fn skips_uploaded(&self) -> bool {
         let config = self.node_context.config();
         config.tiering.as_ref().is_some_and(|options| options.follower_starts_at_pending_upload)

@@ -35,7 +35,7 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// newly added partitions.
 const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// The node's handle to a fetcher task.
+/// The node's handle to the task of one replica fetcher.
 #[derive(Debug)]
 pub(super) struct Fetcher {
     leader: BrokerId,

@@ -1,6 +1,6 @@
 //! State shared by a node's replica fetchers.
 
-use super::unreachable::Unreachable;
+use super::unreachable_leaders::Unreachable;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::throttles::Throttles;
 use keld_replication::Partition;

@@ -22,10 +22,11 @@ pub(super) struct TieredFollowers {
     node_context: Arc<NodeContext>,
     /// `None` if tiered storage is off.
     bootstraps: Option<Arc<Bootstraps>>,
-    /// The leader epoch in which each running bootstrap began.
+    /// The follower partitions that are bootstrapping from remote storage, each with the leader
+    /// epoch in which its bootstrap began.
     running: BTreeMap<Key, LeaderEpoch>,
-    /// The follower partitions that have already tried to skip the records in remote storage
-    /// instead of fetching them. Each gets one attempt.
+    /// The follower partitions that have already tried to start their log after the records in
+    /// remote storage, instead of fetching those from the leader. Each partition gets one attempt.
     attempted: BTreeSet<Key>,
     /// The connection to the leader for bootstraps from remote storage. It is separate because the
     /// fetcher's own connection is busy with long polls.
@@ -49,7 +50,9 @@ impl TieredFollowers {
         self.attempted.remove(key);
     }
 
-    /// Whether an empty follower that is behind should first try to skip the uploaded records.
+    /// Whether an empty follower that is behind should try to start its log after the records in
+    /// remote storage, instead of fetching them from the leader. Returns `true` only once per
+    /// partition.
     #[cold]
     pub(super) fn may_skip_uploaded(&mut self, partition: &Partition) -> bool {
         self.bootstraps.as_ref().is_some_and(|bootstraps| bootstraps.skips_uploaded())

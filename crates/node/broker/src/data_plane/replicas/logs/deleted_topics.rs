@@ -5,7 +5,7 @@
 //! directory that exists is complete. All methods that take the lock on the kept topics block.
 
 use super::LogDirectories;
-use super::kept_topics::KeptTopic;
+use super::undelete_state::KeptTopic;
 use keld_config::NodeConfig;
 use keld_diagnostics::{DeletedTopic, DeletedTopics, GraceStatus, KeptReplica};
 use keld_log::{DirectoryKind, LogError, PartitionDirectory, PartitionLog, UndeleteLog};
@@ -44,8 +44,9 @@ fn parse_id(text: &str) -> Option<TopicId> {
     text.parse().ok().map(TopicId::new)
 }
 
-/// Indexes the ids of the deleted topics in `kept`. An undeleted topic gets a new id whose upper 64
-/// bits are derived from its old id, and those bits are the key.
+/// Builds an index that finds a deleted topic in `kept` from the new id that it gets when
+/// undeleted. The upper 64 bits of the new id are derived from the old id. The index maps those
+/// bits to the old id.
 fn by_continuation(kept: &BTreeMap<TopicId, KeptTopic>) -> BTreeMap<u64, TopicId> {
     kept.keys().map(|id| (id.continuation(Uuid::ZERO).uuid().most_significant(), *id)).collect()
 }
@@ -65,7 +66,7 @@ impl LogDirectories {
         self.kept.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this broker keeps any deleted topic. Does not block.
+    /// Whether this broker keeps any deleted topic on disk for undelete. Does not block.
     pub(crate) fn keeps_deleted_topics(&self) -> bool {
         self.kept.has_any.load(Ordering::Acquire)
     }

@@ -87,8 +87,8 @@ impl PlacementError {
 }
 
 impl ReplicaHistory {
-    /// Determines whether an empty log can safely replace the replica on broker `local`. `is_older`
-    /// means that the replica may have existed before this process started.
+    /// Determines whether an empty log can safely replace the missing log of the replica on broker
+    /// `local`. `is_older` is set if the replica may have existed before this process started.
     pub(crate) fn of(
         registration: &PartitionRegistration,
         local: BrokerId,

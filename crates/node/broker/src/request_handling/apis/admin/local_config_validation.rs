@@ -28,7 +28,8 @@ const SET: i8 = 0;
 /// A config name, an IncrementalAlterConfigs operation and a value.
 type Change<'a> = (&'a Str, i8, Option<&'a Str>);
 
-/// A broker resource that was taken out of a request because its change is invalid.
+/// A broker config resource that was removed from an AlterConfigs or IncrementalAlterConfigs
+/// request because its change is invalid.
 struct RejectedResource {
     /// The config resource's index in the request.
     index: usize,
@@ -189,7 +190,8 @@ fn take_out<R>(resources: &mut Vec<R>, rejected: Vec<RejectedResource>) -> Optio
     }))
 }
 
-/// Inserts a result for each of the `rejected` at its position in the request.
+/// Inserts the error results of the `rejected` config resources into a response's `results`, each
+/// at the position that its resource had in the request.
 fn put_back<R>(
     results: &mut Vec<R>,
     rejected: Vec<RejectedResource>,

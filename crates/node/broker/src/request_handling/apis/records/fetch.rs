@@ -472,8 +472,8 @@ impl Fetch {
             || (round.throttled_bytes > 0 && !round.held_back().is_empty())
     }
 
-    /// Waits for the `syncs` of the partitions at `places`, reads those again, and then continues
-    /// like any other fetch.
+    /// Waits for the pending fsyncs `syncs`, rereads the partitions that they cover, and then
+    /// continues like any other fetch. `places` holds the indexes of those partitions in the fetch.
     async fn wait_for_syncs(
         self,
         mut round: Round,

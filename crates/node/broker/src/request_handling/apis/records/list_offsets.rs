@@ -36,9 +36,11 @@ const WARM_TRIES_MAX: usize = 64;
 #[derive(Clone, Copy)]
 enum OffsetSpec {
     Log(OffsetQuery),
-    /// The first offset on local disk (−4).
+    /// The first offset on the local disk, which ListOffsets requests with the special timestamp
+    /// −4.
     LocalStart,
-    /// An offset that only a tiered partition has (−5 and −6).
+    /// An offset that only a tiered partition has: the highest offset in remote storage (timestamp
+    /// −5), or the first offset that is not uploaded yet (timestamp −6).
     Tiered(TieredQuery),
 }
 
@@ -125,7 +127,7 @@ async fn wait_for_high_watermarks(
     }
 }
 
-/// Answers the queries that need remote storage, concurrently.
+/// Answers the ListOffsets `lookups` that need remote storage, concurrently.
 async fn answer_remote(
     api: &RecordsApi,
     request: &ListOffsetsRequest,
@@ -189,7 +191,8 @@ struct LookUpResult {
     response: ListOffsetsResponse,
     /// Partitions whose new leader does not know its high watermark yet.
     behind: Vec<Arc<Partition>>,
-    /// The queries whose result in `response` is still to be filled in.
+    /// The ListOffsets queries that need remote storage. Their results are still missing from
+    /// `response`.
     remote: Vec<RemoteLookup>,
 }
 

@@ -6,12 +6,13 @@ use keld_env::Clock;
 use keld_replication::Committed;
 use std::time::Duration;
 
-/// The longest time that a request waits for a pending sync. It is limited so that a stalled disk
-/// does not make the request time out.
+/// The longest time that a read waits for the fsync of records that were already acknowledged. It
+/// is limited so that a stalled disk does not make the request time out.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits for `syncs` or the timeout. The read that follows reports any error, and returns only
-/// committed records either way.
+/// Waits until the pending fsyncs `syncs` finish or `SYNC_TIMEOUT` passes. Errors are ignored here,
+/// because the read that follows reports them. That read returns only committed records in either
+/// case.
 pub(super) async fn await_syncs(clock: &dyn Clock, syncs: Vec<Committed>) {
     tokio::select! {
         biased;

@@ -5,7 +5,7 @@ mod append_batches;
 pub(crate) mod coalesce;
 mod deferred_requests;
 pub(crate) mod ordering_queue;
-mod pipe_writer;
+mod pipe_owner_headers;
 mod schema_validation;
 
 use super::RecordsApi;

@@ -1,4 +1,5 @@
-//! A transaction that is open while its topic is marked as a mirror ends with its real outcome.
+//! Tests that a local transaction is committed or aborted as its coordinator decides, even if its
+//! topic is made a cluster link mirror while the transaction is open.
 
 use super::{Cluster, ErrorCode, JOINING, Producer, Seen, read_committed, seen};
 use crate::tests::audit::alter;

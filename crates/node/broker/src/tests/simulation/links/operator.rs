@@ -1,8 +1,9 @@
-//! The operator's script: migrate from west to east, then fail back and migrate home.
+//! The script of a simulated operator. It migrates a topic from the west cluster to the east
+//! cluster, then fails back and migrates to the west again.
 //!
 //! It decides with [`Promotion`], [`LinkStatus`] and [`History`], as `keld link` does. A check on a
-//! cluster is repeated until it passes, because a replaced broker may give a stale answer; a record or
-//! an offset that is lost stays lost.
+//! cluster is repeated until it passes, because a replaced broker may give a stale answer.
+//! Repeating hides no real loss, because a lost record or offset never comes back.
 
 use super::super::nodes::host;
 use super::oracle::{LINK, Oracle, Side, TOPIC};
@@ -167,8 +168,9 @@ impl Operator {
         .await
     }
 
-    /// Moves the producer from `source` to `mirror`, by a promotion or else by a failover. Returns the
-    /// offset that [`MOVED_GROUP`] committed on the mirror.
+    /// Moves the producer from the `source` cluster to the `mirror` cluster. Uses a promotion if
+    /// `is_planned` is set, and a failover otherwise. Returns the offset that [`MOVED_GROUP`]
+    /// committed on the mirror.
     async fn migrate(
         &self,
         source: &Cluster,
@@ -201,7 +203,9 @@ impl Operator {
         Ok(moved)
     }
 
-    /// Randomly adds a partition, moves a group, pauses the link or replaces a source leader.
+    /// Disturbs the simulated migration with random operations: adding a partition, moving a
+    /// consumer group to the mirror cluster, pausing the link or replacing a leader in the source
+    /// cluster. Returns the offset that the moved group committed, if it was moved.
     async fn operate(&self, source: &Cluster, mirror: &Cluster) -> Result<Option<i64>, String> {
         self.sleep_up_to(6000).await;
         let mut moved = None;
@@ -345,8 +349,9 @@ impl Operator {
         .await
     }
 
-    /// Checks that `cluster` has the last acknowledged offset commit of the group that follows the
-    /// producer. The offset may be higher, because a commit that timed out may have been applied.
+    /// Checks that `cluster` has the last acknowledged offset commit of `FOLLOWING_GROUP`, the
+    /// group that commits in whichever cluster the producer writes to. The offset may be higher,
+    /// because a commit that timed out may have been applied.
     async fn check_following_group(&self, cluster: &Cluster) -> Result<(), String> {
         let Some(expected) = self.oracle.state().committed else { return Ok(()) };
         self.retry(&format!("{:?} has the offset {expected}", cluster.side), || async {

@@ -1,4 +1,5 @@
-//! The acknowledged records and commits, and the check of the reported lag against them.
+//! The checker of the cluster link simulation. It remembers the acknowledged records and offset
+//! commits, and checks the lag that the link reports against them.
 
 use super::super::nodes::Slot;
 use crate::node::Node;
@@ -77,10 +78,11 @@ pub(super) struct State {
     pub(super) committed: Option<i64>,
     /// The cluster that currently mirrors the other.
     pub(super) mirror: Option<Side>,
-    /// The current source cluster, and the time until which faults are injected.
+    /// The cluster that is currently the link's source, and the time until which the simulation
+    /// injects faults.
     pub(super) faults: Option<(Side, Monotonic)>,
-    /// The id of a leader in the source cluster that the test script wants replaced without that
-    /// leader noticing.
+    /// The id of a partition leader in the source cluster that the fault injector should cut off,
+    /// so that it is replaced without noticing.
     pub(super) leader_to_replace: Option<i32>,
     /// The number of acknowledged records that have already been verified to be on the mirror
     /// cluster.
@@ -114,7 +116,8 @@ impl Oracle {
         self.state().acknowledged.len()
     }
 
-    /// The current source cluster if faults are to be injected now, otherwise `None`.
+    /// Returns the cluster that is the link's source while the simulation is in a fault injection
+    /// period, and `None` outside of one.
     pub(super) fn faulty_source(&self) -> Option<Side> {
         self.state().faults.filter(|(_, until)| self.now() < *until).map(|(source, _)| source)
     }

@@ -1,4 +1,5 @@
-//! The clients of one cluster: a producer, a group that commits behind it, and a reader.
+//! The simulated clients of one cluster: a producer, a consumer group that commits the offsets of
+//! the produced records, and a consumer.
 
 use super::super::nodes::host;
 use super::oracle::{Acknowledged, Oracle, Side, TOPIC};

@@ -16,7 +16,8 @@ pub(super) enum Fault {
     Pause,
     /// One node cannot reach the others, but still reaches the store and the clients.
     Isolation,
-    /// A partition moves to other replicas. The caller sends the request.
+    /// A partition is reassigned to other brokers. The fault injector only picks this fault, and
+    /// its caller sends the reassignment request.
     Reassignment,
     StoreOutage,
 }
@@ -32,7 +33,8 @@ const FAULTS: [Fault; 8] = [
     Fault::StoreOutage,
 ];
 
-/// The faults that a seed has chosen, and those that are in effect.
+/// The kinds of faults that this simulation run may inject, and the faults that are currently in
+/// effect.
 #[derive(Debug)]
 pub(super) struct Faults {
     random: SplitMix,
@@ -115,7 +117,7 @@ impl Faults {
         (fault, format!("{fault:?} ({subject}) until {:.3}", until.as_secs_f64()))
     }
 
-    /// Ends the faults whose time is over.
+    /// Ends the injected faults whose duration has elapsed.
     pub(super) fn expire(
         &mut self,
         simulation: &Simulation,

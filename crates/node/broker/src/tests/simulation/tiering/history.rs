@@ -84,8 +84,10 @@ impl PartitionHistory {
         Ok(())
     }
 
-    /// Checks that the whole batches in `bytes` are consecutive, begin with the one that contains
-    /// `offset`, and equal the known ones. Adds those that are new, and returns their end offset.
+    /// Checks the record batches in `bytes`, which were read at `offset`, and adds the new ones to
+    /// the partition's known history. The batches must be consecutive, begin with the one that
+    /// contains `offset`, and match those already known. Returns the offset after the last whole
+    /// batch.
     pub(super) fn merge(&mut self, bytes: Bytes, offset: i64) -> Result<i64, String> {
         let mut next = None;
         for batch in batches(bytes).map_while(Result::ok) {

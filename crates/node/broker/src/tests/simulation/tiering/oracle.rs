@@ -48,9 +48,10 @@ pub(super) struct Oracle {
     segments: BTreeMap<Uuid, Segment>,
     /// The content of every object that was ever written.
     written: BTreeMap<String, Bytes>,
-    /// Whether the first topic has been deleted.
+    /// Whether the simulation has deleted its main test topic.
     is_deleted: bool,
-    /// The changes of segment states since the caller last took them.
+    /// Descriptions of the remote segment state changes that this checker has seen. The simulation
+    /// drains this list.
     pub(super) events: Vec<String>,
     pub(super) trace: u64,
 }
@@ -72,12 +73,13 @@ impl Oracle {
         }
     }
 
-    /// Each partition with the end of its committed records.
+    /// Returns each partition with the offset after its last committed record.
     pub(super) fn ends(&self) -> Vec<(Key, i64)> {
         self.partitions.iter().map(|(key, history)| (*key, history.end)).collect()
     }
 
-    /// Expects the objects of the first topic to disappear.
+    /// Records that the simulation has deleted its main test topic. From now on, that topic's
+    /// segments are expected to disappear from the object store.
     pub(super) fn note_topic_deletion(&mut self) {
         self.is_deleted = true;
     }

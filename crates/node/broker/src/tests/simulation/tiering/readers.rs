@@ -11,13 +11,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// The number of consecutive fetches that a random read makes at most.
+/// The maximum number of consecutive fetches that a simulated consumer sends after it picks a
+/// random offset.
 const FETCHES_PER_READ: u32 = 4;
-/// The number of attempts within which a healthy cluster must serve a whole partition.
+/// The maximum number of attempts to read a whole partition at the end of the simulation, when no
+/// more faults are injected. The test fails if none succeeds.
 const FINAL_ATTEMPTS_MAX: u32 = 200;
 
-/// A broker's response to a simulated reader. It concerns only offsets below a high watermark that
-/// the same broker has reported.
+/// A broker's response to a simulated consumer's Fetch or ListOffsets request. It only covers
+/// offsets below a high watermark that the same broker has reported.
 #[derive(Debug)]
 pub(super) enum Response {
     Records {
@@ -39,8 +41,8 @@ pub(super) enum Response {
     },
 }
 
-/// The readers of all partitions. They have their own connections, so that a slow remote read does
-/// not hold up the producers.
+/// The simulated consumers that read old offsets of all partitions. They have their own
+/// connections, so that a slow remote read does not hold up the producers.
 pub(super) struct Readers {
     clients: Arc<Clients>,
     responses: Mutex<Vec<(Key, Response)>>,
@@ -63,7 +65,7 @@ impl Readers {
         this
     }
 
-    /// Makes the random readers stop.
+    /// Stops the simulated consumers that read at random offsets.
     pub(super) fn end(&self) {
         self.clients.end();
     }
@@ -141,7 +143,8 @@ impl Readers {
         partition.error_code.is_none().then_some(partition.offset)
     }
 
-    /// Fetches at `offset`, and returns the next position.
+    /// Fetches partition `key` from its `leader` at `offset`, and returns the next offset to fetch.
+    /// Returns `None` if the fetch fails.
     async fn fetch(&self, leader: &Peer, key: Key, offset: i64) -> Option<i64> {
         use wire::fetch_request::{FetchPartition, FetchTopic};
         let partition = FetchPartition {

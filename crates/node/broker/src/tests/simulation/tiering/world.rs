@@ -1,5 +1,6 @@
-//! Runs one seed: clients work under faults, the cluster heals and must come to rest, every record
-//! is read back, and a topic is deleted.
+//! Runs the tiered storage simulation for one random seed. Clients work while faults are injected.
+//! Then the faults end and the cluster must finish its pending work. Finally every record is read
+//! back, and a topic is deleted.
 
 use super::faults::{Fault, Faults};
 use super::oracle::{Oracle, TopicPlan};
@@ -27,7 +28,8 @@ const FAULTY_FOR: Duration = Duration::from_secs(8);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// One seed in this many has a second topic, with transactions.
 const TRANSACTIONS_EVERY: u64 = 4;
-/// The replicas of the first topic's partitions. Reassignments move the second one.
+/// The replica assignment of the main test topic's two partitions. Injected reassignments move
+/// partition 1.
 const REPLICAS: [&[i32]; 2] = [&[1, 2, 3], &[2, 3]];
 
 const OPTIONS: [(&str, &str); 15] = [
@@ -257,7 +259,8 @@ impl World {
         topics.collect()
     }
 
-    /// Asks for a move of the second partition to two random brokers. The request may be lost.
+    /// Requests a reassignment of partition 1 of the main test topic to two random brokers. The
+    /// request may be lost.
     fn reassign(&mut self, clients: Arc<Clients>) {
         let first = self.faults.below(NODES as u64) as i32;
         let request = reassignment(self.topics[0].name, vec![1 + first, 1 + (first + 1) % NODES]);

@@ -27,7 +27,7 @@ pub(super) struct Round {
     /// Whether the fetch must respond without waiting, because a partition has an error, a
     /// diverging epoch or a preferred read replica.
     pub(super) must_answer: bool,
-    /// Whether any partition has records above its high watermark.
+    /// Whether any partition that the fetch read has records above its high watermark.
     pub(super) has_uncommitted: bool,
 }
 
@@ -47,7 +47,8 @@ pub(super) type ReadResult = (Result<Read, ErrorCode>, Option<BrokerId>);
 pub(super) enum Delay {
     /// This file range is not in the page cache.
     Cold(CacheMiss),
-    /// The records are in remote storage. Holds the result to send if the fetch does not wait.
+    /// The records must first be downloaded from remote storage. Holds the result to send if the
+    /// fetch responds before that, and a future that says when to read again.
     Remote(Box<Result<Read, ErrorCode>>, Wakeup),
 }
 
@@ -116,8 +117,9 @@ impl Round {
         self.bytes > 0 && self.results.iter().any(has_more)
     }
 
-    /// The partitions that were read to their end, but have acknowledged records that await a sync:
-    /// their indexes and the syncs. A consumer that is behind gains nothing by waiting.
+    /// Returns the indexes and the pending fsyncs of the fetched partitions whose acknowledged
+    /// records are not readable until an fsync finishes. Returns none if the consumer is behind,
+    /// because it then gains nothing by waiting.
     pub(super) fn pending_syncs(&self) -> (Vec<u32>, Vec<Committed>) {
         if self.must_answer || self.has_more() {
             return Default::default();
@@ -146,9 +148,9 @@ impl PartitionResult {
         self.read.as_ref().ok().and_then(|read| read.data.as_ref())
     }
 
-    /// The number of bytes that this partition counts toward the fetch's size limits. It includes
-    /// bytes that were left out of the response, so that the fetch does not expect other partitions
-    /// to make up for them.
+    /// The number of bytes that this partition counts toward the fetch's size limits. Bytes that
+    /// were read but left out of the response count too, so that the fetch does not expect other
+    /// partitions to replace them.
     fn bytes(&self) -> usize {
         self.data().map_or(0, |data| data.length + data.left_out)
     }
@@ -159,7 +161,7 @@ impl PartitionResult {
         if counts { self.data().map_or(0, |data| data.length) } else { 0 }
     }
 
-    /// Whether the throttle withheld this partition's records.
+    /// Whether the replication throttle withheld this partition's records from the fetch response.
     pub(super) fn is_held_back(&self) -> bool {
         self.read.as_ref().is_ok_and(|read| read.throttled == Throttled::HeldBack)
     }

@@ -1,7 +1,8 @@
 //! The part of a fetch that reads from remote storage.
 //!
-//! A fetch waits for a download only while it has no other records to send. A fault is sent when the
-//! fetch ends anyway, so that clients do not spin against a failing store.
+//! A fetch waits for a download only while it has no other records to send. A remote storage error
+//! does not end the fetch early. It is sent when the fetch would respond anyway, so that clients do
+//! not retry in a tight loop against a failing object store.
 
 use super::partial_response::{Delay, ReadResult};
 use crate::common::error_codes::error_code;
@@ -11,8 +12,9 @@ use keld_log::{FetchData, ReadBounds};
 use keld_replication::{Partition, Read, ReadFrom, ReadRequest, ServedBy};
 use keld_types::{ErrorCode, IsolationLevel};
 
-/// Reads a partition whose fetch offset lies below its local log. With `may_be_empty` false, a
-/// pending download is an error instead of a result without records.
+/// Reads a partition from remote storage, because its fetch offset lies below its local log. While
+/// the download is pending, the partition's interim result has no records if `may_be_empty` is set,
+/// and is `REPLICA_NOT_AVAILABLE` otherwise.
 pub(super) fn read(
     reader: &RemoteReader,
     partition: &Partition,

@@ -25,9 +25,9 @@ pub(super) struct IdlePartitions {
     /// The positions in the fetch session of the partitions that are not idle, which every fetch
     /// reads.
     pub(super) awake: BTreeSet<u64>,
-    /// The positions of the fetch session's partitions that are still to be read in the current
-    /// periodic pass, which reads even idle partitions. `swept` is the time at which that pass last
-    /// advanced.
+    /// The range of fetch session positions that the current sweep has yet to read. A sweep is a
+    /// periodic pass that reads all partitions, even idle ones. `swept` is the time at which it
+    /// last advanced.
     sweep: Range<u64>,
     swept: Monotonic,
 }

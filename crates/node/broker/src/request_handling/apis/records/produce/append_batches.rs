@@ -1,6 +1,6 @@
 //! Validates and appends the batches of a produce request and builds its response.
 
-use super::pipe_writer::identify_writer;
+use super::pipe_owner_headers::identify_writer;
 use crate::common::error_codes::{error_code, validate_code};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;

@@ -5,7 +5,8 @@ use futures_util::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// State shared by the test requests: which were applied, and whether they may proceed.
+/// State shared by the fake Produce requests of these tests: which of them have been processed, and
+/// whether the waiting ones may proceed.
 #[derive(Default)]
 struct World {
     is_open: AtomicBool,

@@ -12,10 +12,12 @@ use keld_env::{Disk, OpenMode};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The number of bytes that are verified at a time. They stay in the CPU cache.
+/// The number of bytes per read while verifying a remote segment chunk in a local file. It is small
+/// enough for the data to stay in the CPU cache.
 const READ_BYTES: usize = 256 << 10;
 
-/// The store's directory, if its objects can be read in place. Blocks.
+/// Returns the object store's directory if it is on the same file system as a log directory, so
+/// that its objects can be read directly instead of being cached. Blocks.
 pub(super) fn directory(node_context: &NodeContext) -> Option<PathBuf> {
     let config = node_context.config();
     let options = config.tiering.as_ref().filter(|options| options.cache_dir.is_none())?;

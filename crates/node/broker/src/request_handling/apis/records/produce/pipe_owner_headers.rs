@@ -1,4 +1,5 @@
-//! Adds the authenticated writer to the pipe definitions in `__keld_pipes`.
+//! Adds the authenticated writer's identity, as record headers, to each pipe definition produced to
+//! `__keld_pipes`. A pipe is a built-in connector.
 //!
 //! A pipe runs with its owner's permissions, and clients write definitions directly, so the owner
 //! in a record's value proves nothing. `keld-pipes` reads these headers in `ownership.rs`.
@@ -10,10 +11,11 @@ use keld_types::{ErrorCode, TopicName};
 
 const TOPIC: &str = "__keld_pipes";
 
-/// The prefix of the keys of pipe definitions.
+/// The key prefix of the records in `__keld_pipes` that define a pipe (a built-in connector).
 const DEFINITION: &[u8] = b"pipe/";
 
-/// The prefix of the headers that only the broker sets.
+/// The prefix of the record headers in which the broker stores who wrote a pipe (connector)
+/// definition. Only the broker sets these headers.
 const WRITER: &str = "keld.writer.";
 
 /// The maximum decompressed size of a batch for [`TOPIC`].

@@ -155,9 +155,10 @@ mod tests {
         ClusterMetadata { topics: [(name, topic)].into(), ..ClusterMetadata::default() }
     }
 
-    /// Returns why a combined group list is incomplete, given broker 2's answer `second`. Broker 1
-    /// lists one group and leads partition 0 of `__consumer_offsets`. Both brokers hold replicas of
-    /// a mirrored topic.
+    /// Test helper that merges two brokers' ListGroups results, and returns the reason why the
+    /// merged list is incomplete, or an empty string. Broker 1 lists one group and leads partition
+    /// 0 of `__consumer_offsets`. `second` is broker 2's result. Both brokers hold replicas of a
+    /// mirrored topic.
     fn gap(metadata: &ClusterMetadata, second: Option<Result<BrokerListing, String>>) -> String {
         let group = ListedGroup { group_id: "billing".into(), ..ListedGroup::default() };
         let mut answers = BTreeMap::from([(BrokerId::new(1), Ok((vec![group], [0].into())))]);

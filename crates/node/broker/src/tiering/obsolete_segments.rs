@@ -53,8 +53,8 @@ pub(super) struct Sweeper {
 /// The next step for a partition that is deleted or no longer tiered.
 #[derive(Debug)]
 enum SweepStep {
-    /// Record that the grace period has started, after which the partition's remote segments are
-    /// deleted.
+    /// Record the start of the partition's grace period. Its remote segments are deleted when that
+    /// period ends.
     Mark,
     Delete(Vec<RemoteSegment>),
     /// Remove the partition from the remote segment metadata, because it has no segments left.

@@ -11,7 +11,8 @@ use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffset
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Writes the record at `offset`, with a timestamp that many milliseconds after the start.
+/// Produces one record and checks that it gets `offset`. Its timestamp is `offset` milliseconds
+/// after the simulation's start time.
 pub(super) fn write(cluster: &Cluster, offset: i64, acks: i16) {
     let mut batch = BatchBuilder::new(Compression::None);
     batch.append(WALL_START_MS + offset, None, Some(b"value"), &[]).unwrap();
@@ -22,8 +23,9 @@ pub(super) fn write(cluster: &Cluster, offset: i64, acks: i16) {
     assert_eq!((written.error_code, written.base_offset), (ErrorCode::NONE, offset));
 }
 
-/// Delays each group commit while other tasks keep running. A simulated disk's own latency stops
-/// the whole process, so no request could arrive before the sync has ended.
+/// A task spawner that delays each batched fsync while other tasks keep running. The simulated
+/// disk's own latency cannot be used for this: it stops the whole process, so no request could
+/// arrive during the fsync.
 #[derive(Debug)]
 struct SlowCommits {
     env: Env,

@@ -1,7 +1,7 @@
 //! Finds which offsets of one partition the store can restore.
 
-use super::copier;
-use super::listing::Listing;
+use super::compacted_log_copier;
+use super::segment_listing::Listing;
 use keld_catalog::{
     Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations, keys,
 };
@@ -32,29 +32,31 @@ pub(super) struct SurveyRequest<'a> {
 pub(super) struct Survey {
     /// The newest contiguous range of the partition's offsets that the object store holds.
     pub(super) offsets: Range<i64>,
-    /// Descriptions of offsets that the store should have, but lacks.
+    /// Messages that describe the partition's offset ranges that should be in the object store but
+    /// are missing.
     pub(super) losses: Vec<String>,
     /// Whether the partition's oldest records are missing from the object store with no sign of
     /// damage, as after retention deleted them.
     pub(super) has_expired: bool,
-    /// Whether the partition may have transactions after the mark (offset snapshot) that is being
-    /// restored.
+    /// Whether the partition may contain transactional records that were written after the offset
+    /// snapshot to which it is being restored.
     pub(super) transactional: bool,
     pub(super) leader_epoch: i32,
-    /// The offsets and size of each segment.
+    /// The offset range and the size in bytes of each of the partition's remote segments.
     segments: Vec<(Range<i64>, u64)>,
     copies: Vec<Generation>,
 }
 
 impl Survey {
-    /// The partition's first offset if it is restored up to offset `end`.
+    /// The log start offset that the partition will have if it is restored up to offset `end`.
     pub(super) fn start(&self, end: i64) -> i64 {
         let base = generation_for(&self.copies, end).map_or(0, |it| it.offsets.start);
         self.offsets.start.max(base).min(end)
     }
 
-    /// Whether the stored copy of a compacted partition may lack records that still existed when
-    /// the log ended at offset `end`, because it was taken after a later compaction.
+    /// Whether a restore of this compacted partition up to offset `end` may miss records. That
+    /// happens if the copy in the object store was taken after a compaction that ran when the log
+    /// had grown beyond `end`.
     pub(super) fn is_compacted_later(&self, end: i64) -> bool {
         end > self.start(end)
             && generation_for(&self.copies, end).is_some_and(|it| it.valid_from > end)
@@ -121,7 +123,7 @@ impl SurveyRequest<'_> {
     }
 
     async fn copies(&self, store: &dyn ObjectStore) -> Result<Survey, Problem> {
-        let copies = generations(copier::list(store, self.key).await?);
+        let copies = generations(compacted_log_copier::list(store, self.key).await?);
         // A copy follows its mark closely, so little is lost by ending at the mark.
         let limit = if self.ends_at_mark { self.marked.stable } else { self.marked.end };
         let copied = copies.iter().filter(|it| it.is_complete()).map(|it| it.offsets.end).max();

@@ -1,8 +1,9 @@
-//! This broker's input to a mark, the restore catalog's periodic offset snapshot. It first reports
-//! its partition and group offsets, then the transaction commits that it coordinated.
+//! Reports this broker's offsets for the restore catalog's periodic offset snapshot. The broker
+//! first reports the offsets of its partitions and groups, then the transaction commits that it
+//! coordinated.
 
-use super::copier::Copier;
-use super::describe::storage_of;
+use super::compacted_log_copier::Copier;
+use super::cluster_description::storage_of;
 use super::parts::CatalogParts;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_catalog::{

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 
-/// The deleted topics that this broker keeps.
+/// The deleted topics whose replicas this broker keeps on disk so that they can be undeleted.
 #[derive(Debug, Default)]
 pub(super) struct KeptTopics {
     pub(super) topics: Mutex<BTreeMap<TopicId, KeptTopic>>,
@@ -15,12 +15,12 @@ pub(super) struct KeptTopics {
     pub(super) has_any: AtomicBool,
 }
 
-/// A deleted topic and its local replicas.
+/// A deleted topic and its local replicas, which are kept on disk so that it can be undeleted.
 #[derive(Debug)]
 pub(super) struct KeptTopic {
     pub(super) record: DeletedTopic,
-    /// The directory of each kept replica, by partition index, with the index of the log directory
-    /// that contains it.
+    /// The directories of the deleted topic's replicas that are kept for undelete, by partition
+    /// index. Each comes with the index of the log directory that contains it.
     pub(super) directories: BTreeMap<i32, (usize, PartitionDirectory)>,
 }
 

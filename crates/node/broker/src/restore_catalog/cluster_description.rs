@@ -22,8 +22,8 @@ const INHERITED: [&str; 6] = [
     "retention.ms",
 ];
 
-/// Prefixes of broker options that describe one installation: its files, listeners, store and
-/// operations in progress.
+/// Prefixes of the broker configs that the restore catalog omits because they are specific to one
+/// cluster: its files, listeners, object store and operations in progress.
 const LOCAL_BROKER_OPTIONS: [&str; 12] = [
     "cordoned.",
     "keld.balancer.demoted.",

@@ -5,10 +5,10 @@
 //! has changed. It writes and deletes only in this cluster's own catalog, and only the copies of
 //! its own topics.
 
-use super::copier::{self, Copier};
+use super::compacted_log_copier::{self, Copier};
 use super::objects::{read_version, store_problem, versions, write_version};
 use super::parts::{CatalogParts, cluster_problem, overrides};
-use super::{describe, offset_reports};
+use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures_util::future::join_all;
@@ -48,8 +48,8 @@ pub(super) struct Writer {
 #[derive(Debug, Default)]
 struct State {
     builder: MarkBuilder,
-    /// The cluster metadata as described at the last update of the restore catalog, without deleted
-    /// topics.
+    /// The description of the cluster's metadata that was built for the last update of the restore
+    /// catalog. It excludes deleted topics.
     described: Option<Metadata>,
     stored: Option<Stored>,
 }
@@ -61,8 +61,8 @@ struct Stored {
     metadata: Option<Metadata>,
     metadata_times: VecDeque<i64>,
     mark_times: VecDeque<i64>,
-    /// The highest timestamp used in the key of a catalog object, including by writes that may have
-    /// failed.
+    /// The highest timestamp that has been used to name a version of the restore catalog in the
+    /// object store. Writes that may have failed count too.
     last_ms: i64,
 }
 
@@ -116,7 +116,7 @@ impl Writer {
                     _ = published.changed() => {}
                 }
                 let metadata =
-                    describe::metadata(&self.parts.node_context, &self.parts.node_context.image());
+                    cluster_description::metadata(&self.parts.node_context, &self.parts.node_context.image());
                 let is_purged = self.parts.node_context.config().topics.purged_ids != purged;
                 if is_purged || self.state.lock().await.described != Some(metadata) {
                     break;
@@ -144,7 +144,7 @@ impl Writer {
         let mut state = self.state.lock().await;
         let State { builder, described, stored } = &mut *state;
         let image = self.observe(builder).await;
-        let mut metadata = describe::metadata(&parts.node_context, &image);
+        let mut metadata = cluster_description::metadata(&parts.node_context, &image);
         *described = Some(metadata.clone());
         if metadata.topics.is_empty() && parts.catalog_id().is_none() {
             return Ok(true);
@@ -200,7 +200,7 @@ impl Writer {
                 }
             }
             for topic in image.topics.values() {
-                if describe::storage_of(&node, &image, &topic.name).is_some() {
+                if cluster_description::storage_of(&node, &image, &topic.name).is_some() {
                     round.partitions.extend(
                         topic.partitions.keys().map(|index| (topic.id.into(), index.get())),
                     );
@@ -311,7 +311,7 @@ impl Writer {
         let deleted: Vec<DeletedTopic> =
             candidates.filter(|it| !is_copied.contains(&it.id)).collect();
         let is_in_use = |id: Id| {
-            let restoring = image.topic_ids.keys().filter(|it| describe::is_restoring(image, it));
+            let restoring = image.topic_ids.keys().filter(|it| cluster_description::is_restoring(image, it));
             let mut origins = restoring.flat_map(|name| Origins::of(overrides(image, name)).0);
             origins.any(|origin| origin.id == id.topic_id())
         };
@@ -320,7 +320,7 @@ impl Writer {
             let is_due = topic.expires_ms <= now_ms
                 || node.topics.purged_ids.contains(&topic.id.to_string());
             if is_due && result.is_ok() && !is_in_use(topic.id) {
-                result = copier::delete_topic(store, &topic).await;
+                result = compacted_log_copier::delete_topic(store, &topic).await;
                 if result.is_ok() {
                     continue;
                 }

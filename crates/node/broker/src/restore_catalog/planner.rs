@@ -1,11 +1,11 @@
 //! Plans a restore from the store alone. Planning changes nothing.
 
-use super::describe;
+use super::cluster_description;
 use super::jobs::Progress;
 use super::objects::{read_version, store_problem};
 use super::parts::{CatalogParts, overrides};
 use super::restorable_offsets::{Survey, SurveyRequest};
-use super::sources::{self, Selection, unreadable};
+use super::catalog_selection::{self, Selection, unreadable};
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
     Configs, Cut, GroupOffsets, Id, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest,
@@ -40,8 +40,8 @@ struct Draft<'a> {
     /// restored from, and last the topic itself.
     origins: Origins,
     target: Target,
-    /// The offset range of each partition that an earlier run of the same restore chose, if there
-    /// was such a run.
+    /// If this restore is being repeated, the offset range that its earlier run chose for each
+    /// partition.
     earlier: Option<Vec<Range<Offset>>>,
     /// What the object store holds of each partition, by partition index. Empty if the topic is not
     /// restored.
@@ -53,8 +53,9 @@ struct Planner<'a> {
     request: &'a PlanRequest,
     selection: &'a Selection,
     image: Arc<ClusterImage>,
-    /// The catalog's marks (periodic snapshots of partition and group offsets) read so far, oldest
-    /// first. `unread_marks` counts the earlier ones.
+    /// The restore catalog's periodic snapshots of partition and group offsets ("marks") that have
+    /// been read so far, oldest first. `unread_marks` counts the older snapshots that have not been
+    /// read.
     marks: Vec<Mark>,
     unread_marks: usize,
     warnings: Vec<String>,
@@ -65,7 +66,7 @@ pub(super) async fn plan(
     request: &PlanRequest,
     progress: &Progress,
 ) -> Result<Plan, Problem> {
-    let selection = &sources::select(parts, request).await?;
+    let selection = &catalog_selection::select(parts, request).await?;
     let (image, unread_marks) = (parts.node_context.image(), selection.mark_times.len());
     let mut planner = Planner {
         parts,
@@ -83,7 +84,7 @@ pub(super) async fn plan(
     planner.survey(&mut drafts, &mark, progress).await?;
     let limits = planner.limits(&drafts);
     let cut = planner.cut(&limits).await?;
-    let defaults = describe::topic_defaults(&parts.node_context);
+    let defaults = cluster_description::topic_defaults(&parts.node_context);
     let topics = drafts.iter().map(|draft| planner.topic_plan(draft, &mark, &cut, &defaults));
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
     planner.warn(&drafts, &topics);
@@ -155,7 +156,7 @@ impl<'a> Planner<'a> {
         let target = match (self.image.topic(&name), &earlier) {
             (None, _) => Target::Absent,
             (Some(_), None) => Target::Exists,
-            (Some(_), Some(_)) if describe::is_restoring(&self.image, &name) => Target::Restoring,
+            (Some(_), Some(_)) if cluster_description::is_restoring(&self.image, &name) => Target::Restoring,
             (Some(_), Some(_)) => Target::Restored,
         };
         Ok(Draft { entry, name, origins, target, earlier, surveys: Vec::new() })
@@ -369,7 +370,7 @@ fn groups(mut groups: Vec<GroupOffsets>, topics: &[TopicPlan]) -> Vec<GroupOffse
 /// Removes from the `settings` to restore those broker configs, group configs and quotas that this
 /// cluster already sets.
 fn unset(mut settings: Settings, image: &ClusterImage) -> Settings {
-    let own = describe::settings(image);
+    let own = cluster_description::settings(image);
     settings.brokers.retain(|name, _| !own.brokers.contains_key(name));
     settings.groups.retain(|group, _| !own.groups.contains_key(group));
     settings.quotas.retain(|quota| own.quotas.iter().all(|it| it.entity != quota.entity));

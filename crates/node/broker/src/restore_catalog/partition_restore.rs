@@ -6,8 +6,8 @@
 //! may lie within the last segment. Records are downloaded into the log only for a compacted
 //! partition.
 
-use super::copier;
-use super::listing::{ListedSegment, Listing};
+use super::compacted_log_copier;
+use super::segment_listing::{ListedSegment, Listing};
 use super::objects::read;
 use super::parts::{CatalogParts, cluster_problem};
 use bytes::{Bytes, BytesMut};
@@ -31,8 +31,8 @@ fn lost(message: impl Into<String>) -> Problem {
     )
 }
 
-/// Fills a restored or undeleted partition that this broker leads with the records of the topics it
-/// originates from.
+/// Fills a restored or undeleted partition, which this broker leads, with the original topic's
+/// records.
 pub(super) struct Replay<'a> {
     pub(super) parts: &'a CatalogParts,
     pub(super) partition: &'a Arc<Partition>,
@@ -65,8 +65,8 @@ impl Replay<'_> {
         }
     }
 
-    /// For an undeleted partition whose local log the broker kept, takes over the deleted topic's
-    /// remote segments below that log.
+    /// Registers a deleted topic's remote segments as those of this undeleted partition. Only the
+    /// segments below the partition's local log are needed, because the broker kept that log.
     async fn undelete(&self) -> Result<(), Problem> {
         let (id, metadata, partition) =
             (self.partition.id(), &self.parts.remote.metadata, Arc::clone(self.partition));
@@ -127,7 +127,7 @@ impl Replay<'_> {
     async fn restore_copy(&self, topic: TopicId, range: Range<Offset>) -> Result<(), Problem> {
         let (store, key) =
             (self.parts.store(), (topic.into(), self.partition.id().partition.get()));
-        let (directory, all) = (keys::copies(key), generations(copier::list(store, key).await?));
+        let (directory, all) = (keys::copies(key), generations(compacted_log_copier::list(store, key).await?));
         let generation = generation_for(&all, range.end.get()).ok_or_else(|| {
             lost(format!(
                 "{} has no copy that reaches offset {}",

@@ -48,8 +48,9 @@ pub(super) struct Listing {
     /// The locations of missing segment manifests, by the segment's base offset. A manifest may be
     /// lost, or its upload may never have finished.
     unfinished: BTreeMap<i64, String>,
-    /// The object store directory of the newest topic that the partition takes segments from. A
-    /// restored topic can take them from several.
+    /// The object store directory that holds the partition's segments. A restored topic can have
+    /// segments in the directories of several earlier topics. This is then the newest topic's
+    /// directory.
     directory: String,
 }
 
@@ -144,7 +145,8 @@ impl Listing {
     }
 }
 
-/// Reads a manifest, and checks it against the directory's listing.
+/// Reads the manifest of a remote segment from the object `key`. Checks it against `sizes`, the
+/// objects listed in the partition's directory of the object store.
 async fn read_segment(
     store: &dyn ObjectStore,
     owner: &RemotePartition,

@@ -2,7 +2,7 @@
 //! The task fills the partition with the original topic's records. The topic's configs describe all
 //! the work, so a new leader simply starts over.
 
-use super::describe::is_restoring;
+use super::cluster_description::is_restoring;
 use super::partition_restore::Replay;
 use super::parts::CatalogParts;
 use keld_catalog::{AdoptionState, AdoptionStatus};

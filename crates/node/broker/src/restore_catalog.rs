@@ -6,24 +6,24 @@
 //! partition and group offsets. Each leader copies its compacted partitions to the bucket, and
 //! fills the partitions of restored and undeleted topics. Any broker plans a restore on request.
 
-mod adoption;
-mod copier;
-mod describe;
+mod restore_tasks;
+mod compacted_log_copier;
+mod cluster_description;
 mod jobs;
-mod listing;
+mod segment_listing;
 mod objects;
 mod offset_reports;
 mod partition_restore;
 mod parts;
 mod planner;
 mod restorable_offsets;
-mod sources;
+mod catalog_selection;
 mod writer;
 
 pub(crate) use parts::CatalogParts;
 
-use adoption::Adoptions;
-use copier::Copier;
+use restore_tasks::Adoptions;
+use compacted_log_copier::Copier;
 use jobs::{Jobs, Progress};
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use std::sync::Arc;
@@ -56,7 +56,8 @@ impl Catalog {
         })
     }
 
-    /// Runs until the node stops.
+    /// Runs the background tasks that write the restore catalog, copy compacted partitions and fill
+    /// restored partitions, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let work = async {
             tokio::join!(biased; self.writer.run(), self.copier.run(), self.adoptions.run())
@@ -108,7 +109,7 @@ impl Catalog {
                 return Ok(CatalogResponse::Plan(Box::new(plan)));
             }
             CatalogQuery::Sources => {
-                return sources::list(parts).await.map(CatalogResponse::Sources);
+                return catalog_selection::list(parts).await.map(CatalogResponse::Sources);
             }
             CatalogQuery::TakeOver => {
                 parts.remote.store.take_over().await.map_err(objects::store_problem)?;

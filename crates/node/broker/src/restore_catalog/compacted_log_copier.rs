@@ -5,7 +5,7 @@
 //! last upload are added to the copy. A new full copy, called a generation, begins when the copy
 //! has grown well beyond the compacted log, or can no longer be continued.
 
-use super::describe::storage_of;
+use super::cluster_description::storage_of;
 use super::objects::store_problem;
 use super::parts::CatalogParts;
 use bytes::{Bytes, BytesMut};
@@ -43,7 +43,8 @@ pub(super) struct Copier {
 /// generation is a full copy of the log plus the records appended since.
 #[derive(Clone, Copy, Debug)]
 struct CopyState {
-    /// The partition's leader epoch when the state of its copy was read from the object store.
+    /// The compacted partition's leader epoch at the time when this state was loaded from the
+    /// object store.
     leader_epoch: LeaderEpoch,
     last: Option<Chunk>,
     chunks: u64,

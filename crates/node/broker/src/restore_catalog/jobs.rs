@@ -28,7 +28,7 @@ pub(super) struct Progress {
     pub(super) total: AtomicU64,
 }
 
-/// The running jobs, by query.
+/// The running background jobs that answer restore catalog queries, keyed by the query's text.
 #[derive(Debug, Default)]
 pub(super) struct Jobs(Mutex<BTreeMap<String, Job>>);
 
