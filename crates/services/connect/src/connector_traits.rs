@@ -103,8 +103,8 @@ pub(crate) trait Sink: Send {
     /// is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>>;
 
-    /// Whether each request of the sink fails after a timeout that the user has chosen. Otherwise a
-    /// call that takes over a minute makes the pipe's status report a stall.
+    /// Whether the sink enforces a user-configured timeout on its own requests. If it does not, the
+    /// pipe's status reports a stall when a call to the sink takes over a minute.
     fn has_configured_timeout(&self) -> bool {
         false
     }

@@ -1,7 +1,8 @@
-//! Cooperative scheduling of bulk senders, so that a single event waits for at most one of them.
+//! Makes a source's clients with large requests take turns on the CPU, so that a small request
+//! waits for at most one of them at a time.
 //!
-//! An event is polled several times before it is acknowledged. If every bulk sender ran in between,
-//! its latency would grow with the number of senders.
+//! A request's task is polled several times before its event is acknowledged. If every large
+//! request ran between two polls, the latency would grow with the number of clients.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,7 +24,8 @@ pub(crate) struct FairQueue {
 #[derive(Debug, Default)]
 struct QueueState {
     length: usize,
-    /// When the queue of clients that wait for a CPU time slice was last empty.
+    /// When the queue of clients that wait for a CPU time slice was last empty. A queue that stays
+    /// non-empty for long indicates CPU overload.
     since: Monotonic,
 }
 

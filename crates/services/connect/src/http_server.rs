@@ -116,7 +116,8 @@ impl RequestGuard {
         caller.and_then(|it| it.require(on_topic(AclOperation::Write, topic))).map_err(rejected)
     }
 
-    /// Admits a request and reads its decompressed body. The error is the response to send.
+    /// Checks a request's origin, method and credentials, and reads its decompressed body. The
+    /// error is the response to send.
     pub(crate) async fn read(&self, request: Request) -> Result<(HeaderMap, Vec<u8>), Response> {
         let (head, body) = request.into_parts();
         self.admit(&head).await?;
@@ -196,7 +197,7 @@ fn has_token(head: &Parts, expected: &str) -> bool {
     constant_time_eq(expected.as_bytes(), sent)
 }
 
-/// The response to a request that the guard rejected.
+/// Builds the HTTP error response for a request that access control rejected.
 fn rejected(head: &Parts, rejection: &Rejection) -> Response {
     let reason = match (rejection, field(&head.headers, header::ORIGIN)) {
         (Rejection::CrossSite, origin) if !origin.is_empty() => {

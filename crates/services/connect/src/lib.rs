@@ -44,7 +44,9 @@ pub use config_store::{PipeStore, StoreError};
 pub use connector_types::KINDS;
 pub use owner_permissions::PipeAuthorizer;
 pub use rest::{ConnectServerInfo, SecretError, keep_secrets, route_table, routes};
-pub use sinks::iceberg::rename::{ColumnRename, RenameError, RenamedColumn, rename_table_column};
+pub use sinks::iceberg::rename_column::{
+    ColumnRename, RenameError, RenamedColumn, rename_table_column,
+};
 pub use worker::{PipeWorker, start, start_standalone};
 pub use worker_context::{AllowedDirectories, WorkerContext};
 

@@ -70,8 +70,9 @@ impl Lookups {
         }
     }
 
-    /// Applies the pipe's transforms, as [`Pipe::carry`] does. An error holds the stage and the
-    /// reason for the dead-letter record.
+    /// Applies the pipe's transforms to `item`, as [`Pipe::carry`] does, and returns false if the
+    /// item is filtered out. An error holds the name of the stage that failed and the reason, for
+    /// the dead-letter record.
     pub(crate) fn carry(&self, item: &mut Item) -> Result<bool, (String, String)> {
         let latest = self.latest.read().unwrap_or_else(PoisonError::into_inner);
         self.pipe.carry(item, &latest).map_err(|it| (it.stage, it.error.to_string()))

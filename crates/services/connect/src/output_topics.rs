@@ -191,8 +191,8 @@ impl Topics {
             .await)
     }
 
-    /// Creates the topic `name`, if it is missing, with the partitions, replication and retention of
-    /// `model`.
+    /// Creates the topic `name` if it is missing. It copies the partition count, replication factor
+    /// and retention configs from the topic `model`.
     pub(crate) async fn ensure_like(
         &self,
         name: &str,
@@ -215,7 +215,8 @@ impl Topics {
         Ok(self.read_limits(name, DEFAULT_RECORD_BYTES_MAX).await)
     }
 
-    /// The limits of the dead-letter topic `name`, which is created for `class` if it is missing.
+    /// Returns the record limits of the dead-letter topic `name`. If the topic is missing, first
+    /// creates it with the configs of the event class `class`.
     pub(crate) async fn dead_letter_limits(
         &self,
         name: &str,

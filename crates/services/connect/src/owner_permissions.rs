@@ -81,7 +81,8 @@ impl OwnerPermissions {
         pipe.input_topics().into_iter().try_for_each(|it| self.check(AclOperation::Read, it))
     }
 
-    /// Checks every topic that the pipe is known to use.
+    /// Checks that the ACLs of the pipe's owner allow reading all input topics and writing all
+    /// output topics that are known so far.
     pub(crate) fn check_all(&self, pipe: &Pipe, classes: &Classes) -> Result<(), String> {
         self.check_inputs(pipe)?;
         let named = pipe.output_topics(classes);

@@ -87,7 +87,8 @@ pub(crate) fn join(
     Ok(consumer)
 }
 
-/// Joins the pipe's consumer group to read the committed records of the topics `from`.
+/// Creates a `read_committed` consumer of the topics `from`, as a member of the pipe's consumer
+/// group.
 pub(crate) fn consume(
     job: &PipeContext,
     from: &[String],

@@ -158,7 +158,8 @@ impl PipeTransactions {
         }
     }
 
-    /// Sends `records` in a transaction and aborts it. Returns the reason if any was rejected.
+    /// Tests whether the broker accepts `records`, by sending them in a transaction that is then
+    /// aborted. Returns the broker's reason if it rejected any.
     async fn trial(
         &mut self,
         records: &[ProducerRecord],

@@ -11,7 +11,7 @@
 //! Secrets are redacted (`secrets.rs`). The API uses the node's client, so it applies the caller's
 //! ACLs itself (`route_table.rs`) and stores the caller as the owner of a pipe.
 
-mod descriptions;
+mod connector_info;
 mod error;
 mod lifecycle;
 mod offsets;
@@ -36,7 +36,7 @@ use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, read_body, unescaped};
 use keld_pipes::{Change, OWNER_SETTING, Owner, Pipe, PipeDirection, Requester};
 use serde_json::{Value, json};
 
-use self::descriptions::{info, listed, nodes, pipe, status};
+use self::connector_info::{info, listed, nodes, pipe, status};
 use self::error::{RestError, RestResult};
 use self::lifecycle::PipeEditor;
 use self::plugins::{described, plugins, settings_of, validated};

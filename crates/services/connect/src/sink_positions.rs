@@ -1,4 +1,4 @@
-//! Decides when a sink may commit its position past offsets that hold no record for it.
+//! Decides when a sink may commit offsets past transaction markers and aborted records.
 //!
 //! A sink commits the offset after its last record. Transaction markers and aborted records can
 //! follow that, and every monitoring tool would show them as lag until the next record arrives.
@@ -13,8 +13,9 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 /// The offsets that a sink has received and committed.
 #[derive(Debug, Default)]
 pub(crate) struct SinkPositions {
-    /// The offset after the highest record that a poll returned. It outlives rebalances, because a
-    /// rebalance discards records that were returned but not written.
+    /// For each partition, the offset after the highest record that the consumer has returned. It
+    /// is kept across rebalances, because a rebalance discards records that were received but not
+    /// yet written to the sink, and no commit may skip those.
     received: BTreeMap<TopicPartition, Offset>,
     committed: Offsets,
 }

@@ -121,7 +121,8 @@ impl SinkRunner<'_> {
         }
     }
 
-    /// Reports a stall if the sink's next call takes too long.
+    /// Starts timing a call to the sink, so that the pipe's status reports a stall if the call
+    /// takes too long. Returns `None` if the sink enforces its own timeout.
     fn wait_for_sink(&self) -> Option<Wait> {
         (!self.sink.has_configured_timeout()).then(|| self.job.report.wait_for_destination())
     }

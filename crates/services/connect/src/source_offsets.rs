@@ -21,7 +21,8 @@ use crate::source_writer::{EventCounts, TURN_EVENTS};
 /// The compacted single-partition topic that stores how far each source has read its input.
 pub(crate) const TOPIC: &str = "__keld_pipe_positions";
 
-/// The backoff while another pipe's transaction is open.
+/// The backoff between attempts to read the stored source positions while another pipe has an open
+/// transaction in their topic.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The timeout of a source's Kafka transactions, after which the transaction coordinator aborts

@@ -28,9 +28,9 @@ const DESTINATION_STALL: Duration = Duration::from_secs(60);
 /// The minimum time for which a restarted pipe that has written nothing still reports its error.
 const PROBATION_MIN: Duration = Duration::from_secs(5);
 
-/// An upper bound on the timeouts inside a pipe. A run that failed after more than this time was
-/// healthy until shortly before, so its duration does not extend how long the restarted pipe
-/// reports the error.
+/// An upper bound on all timeouts inside a pipe. A restarted pipe normally reports its last error
+/// for about as long as the failed run lasted, in case a timeout recurs. A run longer than this
+/// bound is not counted, because it must have been healthy for most of that time.
 const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The status of one pipe on this node.
@@ -101,12 +101,12 @@ impl Progress {
         self.last_error.clone().filter(|_| now < self.probation_end).or(stalled)
     }
 
-    /// Records that a run of the pipe failed after the duration `ran`, and that the pipe restarts
-    /// at `restart`.
+    /// Records that the pipe failed after running for `ran`, and will restart at the time
+    /// `restart`.
     ///
-    /// A fault that shows only after a timeout makes consecutive runs last equally long. So a new
-    /// run without progress counts as healthy only once it has outlasted the shorter of the last
-    /// two.
+    /// The status reports `error` until the restarted pipe makes progress or has outlasted the
+    /// shorter of its last two runs. A failure that is caused by a timeout would recur after about
+    /// that time.
     fn failed(&mut self, error: Problem, ran: Duration, restart: Monotonic) {
         let ran = if ran > TIMEOUT_MAX { Duration::ZERO } else { ran };
         let expected = ran.min(std::mem::replace(&mut self.last_attempt, ran));

@@ -155,7 +155,9 @@ impl TopicCopier<'_> {
         Ok(())
     }
 
-    /// Builds the output record, or `None` if a filter drops it. The outer error stops the pipe.
+    /// Applies the pipe's transforms to a consumed record, and returns the record to produce, or
+    /// `None` if a filter drops it. The inner error is a record for the dead-letter topic. The
+    /// outer error stops the pipe.
     async fn transform(
         &mut self,
         record: ConsumerRecord,

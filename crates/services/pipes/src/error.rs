@@ -237,7 +237,7 @@ pub enum RecordError {
 pub struct StageError {
     /// The pipe stage that failed: `source`, or the name of a transform's setting such as `step.2`.
     pub stage: String,
-    /// The cause.
+    /// The error that the failed stage of the pipe returned for the record.
     pub error: RecordError,
 }
 

@@ -16,7 +16,7 @@ use keld_types::RequiredAcks;
 
 use crate::did_you_mean::did_you_mean;
 use crate::error::ConfigError;
-use crate::level::Level;
+use crate::log_level::Level;
 
 /// The delivery guarantees and memory priority of a class of events.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -39,8 +39,8 @@ pub(crate) enum Expression {
     Offset,
     Timestamp,
     Not(Box<Expression>),
-    /// Operators of one precedence, applied from left to right. A list, so that a long sum does not
-    /// deepen the recursion.
+    /// A first operand followed by operators of equal precedence, as in `a + b - c`, applied from
+    /// left to right. It is a flat list, so that a long sum does not deepen the recursion.
     Chain(Box<Expression>, Vec<(Operator, Expression)>),
     Call(Function, Vec<Expression>),
 }
@@ -81,8 +81,8 @@ pub(crate) enum Function {
     Upper,
 }
 
-/// The value of an expression. Objects and arrays are excluded, so that steps cannot copy a value
-/// into itself and double its size each time.
+/// The value of an expression. Objects and arrays are excluded, so that a series of transforms
+/// cannot copy a value into itself and double its size each time.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Scalar {
     Null,
@@ -170,8 +170,9 @@ impl Scalar {
         }
     }
 
-    /// Compares as filters do: numerically if both are numbers, otherwise as text. Two strings are
-    /// equal only if their text is, so that `007` differs from `7`.
+    /// Compares two values as filter conditions do: numerically if both are numbers, otherwise as
+    /// text. With `is_equality`, two strings are always compared as text, so that `007` differs
+    /// from `7`. Returns `None` if the values are not comparable.
     fn compare(&self, other: &Self, is_equality: bool) -> Option<Ordering> {
         match (self, other, self.number(), other.number()) {
             (Self::Null, Self::Null, ..) => is_equality.then_some(Ordering::Equal),

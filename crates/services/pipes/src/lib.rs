@@ -10,15 +10,15 @@
 
 mod backoff;
 pub mod big_integer;
-mod cell_types;
+mod csv_cell_types;
 mod did_you_mean;
 mod error;
 mod event_class;
 mod expression;
 pub mod http_bodies;
-mod level;
 pub mod line_framing;
 mod log_event;
+mod log_level;
 mod log_line;
 mod lookup_tables;
 mod memory_budget;
@@ -26,6 +26,7 @@ pub mod otlp;
 mod ownership;
 mod pipe;
 mod pipe_record;
+mod pipe_topics;
 pub mod postgres;
 pub mod postgres_upsert;
 pub mod rows;
@@ -33,7 +34,6 @@ mod schema_serializer;
 mod stored_pipes;
 pub mod syslog;
 pub mod time;
-mod topic_flow;
 mod transform;
 mod url_redaction;
 
@@ -43,8 +43,8 @@ pub use error::{
     StageError, UnreadableRecord,
 };
 pub use event_class::{Class, Classes, Overload, Priority};
-pub use level::{Level, LevelScale};
 pub use log_event::Event;
+pub use log_level::{Level, LevelScale};
 pub use log_line::Line;
 pub use lookup_tables::LookupTables;
 pub use memory_budget::{Admission, MemoryBudget, SamplingDecision};

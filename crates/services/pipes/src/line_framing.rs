@@ -47,7 +47,8 @@ impl Encoding {
         }
     }
 
-    /// The code unit at the byte index `at`, if it has arrived.
+    /// Returns the UTF-8 or UTF-16 code unit at the byte index `at`, or `None` if `bytes` is too
+    /// short.
     fn unit(self, bytes: &[u8], at: usize) -> Option<u16> {
         match self {
             Self::Utf8 => bytes.get(at).copied().map(u16::from),

@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::level::{Level, LevelScale, SEVERITIES};
+use crate::log_level::{Level, LevelScale, SEVERITIES};
 use crate::pipe_record::Item;
 use crate::time;
 
@@ -192,7 +192,8 @@ impl Event {
     }
 }
 
-/// Removes and returns the first field in `names` that `read` can parse.
+/// Finds the first of the field `names` whose value `read` can parse, removes that field from
+/// `fields`, and returns the parsed value.
 fn take<T>(
     fields: &mut Map<String, Value>,
     names: &[&str],

@@ -105,7 +105,8 @@ impl MemoryBudget {
         self.waiting += bytes;
     }
 
-    /// Subtracts `bytes` from the total size of the events that are waiting for memory.
+    /// Called when an event of size `bytes` stops waiting for space in the memory budget. Subtracts
+    /// it from the total size of the waiting events.
     pub fn waited(&mut self, bytes: u64) {
         self.waiting = self.waiting.saturating_sub(bytes);
     }

@@ -89,9 +89,10 @@ impl Requester {
 pub struct Ownership {
     /// The user who declared the pipe, or whom an administrator named.
     pub owner: Owner,
-    /// The other non-administrator users who have written the pipe's record since its owner was
-    /// set. Their ACLs limit the pipe too, because the broker cannot tell a harmless pause from new
-    /// settings with a forged owner.
+    /// The users, other than the owner and administrators, who have changed the stored pipe since
+    /// its owner was set. The pipe may use a topic only if their ACLs allow it too. The reason is
+    /// that the broker cannot tell a harmless change, such as a pause, from new settings with a
+    /// forged owner.
     pub editors: Vec<Owner>,
 }
 

@@ -12,7 +12,7 @@
 //! text. Times are microseconds since 2000.
 
 mod calendar;
-mod oversized;
+mod oversized_rows;
 mod quoting;
 mod types;
 
@@ -22,7 +22,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use self::oversized::oversized_row_error;
+pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
 pub use self::types::Type;
 use crate::pipe_record::{Item, Payload};
@@ -107,8 +107,8 @@ pub struct PgOutputDecoder {
     /// The database name.
     pub database: String,
     tables: BTreeMap<u32, Table>,
-    /// For each table, by OID: the index and placeholder value of each column that gets a
-    /// placeholder when PostgreSQL sends only the key of an old row.
+    /// The values that replace null in an old row of which PostgreSQL sends only the key columns,
+    /// as in Debezium. Maps a table's OID to pairs of column index and value.
     placeholders: BTreeMap<u32, Vec<(usize, String)>>,
     transaction: u32,
     place: u64,
@@ -179,7 +179,8 @@ impl PgOutputDecoder {
         }
     }
 
-    /// The table with OID `relation`, as the last message about it described it.
+    /// Returns the table with OID `relation`, as the latest `pgoutput` `Relation` message described
+    /// it.
     pub fn table(&mut self, relation: u32) -> Option<&mut Table> {
         self.tables.get_mut(&relation)
     }

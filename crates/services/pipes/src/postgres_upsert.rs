@@ -248,8 +248,8 @@ impl TargetTable {
     }
 
     /// Returns an SQL expression for a `FROM` clause that expands the JSON objects `rows` into rows
-    /// with the columns `names`. The table's own row type would reject a row that omits a column
-    /// with a `NOT NULL` domain.
+    /// with the columns `names`. It lists the column types instead of using the table's row type,
+    /// which would reject a row that omits a column with a `NOT NULL` domain.
     fn rows(&self, names: &[String], rows: Vec<Value>) -> String {
         let (mut selected, mut definitions) = (Vec::new(), Vec::new());
         for TargetColumn { name, of, sql_type, .. } in names.iter().filter_map(|it| self.column(it))

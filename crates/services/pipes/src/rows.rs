@@ -103,7 +103,8 @@ pub enum RowError {
     /// is a comment.
     #[error("the row looks like a title or a comment, not a header with column names")]
     Title,
-    /// The row is one field that contains another separator, so the header was probably misread.
+    /// The CSV row parsed as a single field, but contains a separator other than the header's. The
+    /// header row was probably misread.
     #[error(
         "the row is separated by {0:?}, which does not separate the header: a title may be above \
          the header"
@@ -118,8 +119,8 @@ pub enum RowError {
     /// The row exceeds this number of bytes.
     #[error("the row is longer than {0} bytes, or a closing quote or bracket is missing")]
     TooLong(usize),
-    /// The text continues a row that was already returned, because it was too long or the input
-    /// had paused.
+    /// The text is the rest of a row whose start was already returned. A row is split like this if
+    /// it is too long, or if the input paused in the middle of it.
     #[error("the text is the rest of a row whose start was already processed")]
     Remainder,
     /// The row lacks the column or field that was chosen as the record key.
@@ -181,7 +182,8 @@ pub struct RowCheckpoint {
 }
 
 impl RowCheckpoint {
-    /// The checkpoint at the start of an input, after a byte-order mark of `mark_bytes`.
+    /// Returns the checkpoint from which to read an input from its start. `mark_bytes` is the
+    /// length of the byte-order mark to skip, or 0.
     pub fn start(mark_bytes: u64) -> Self {
         Self { cursor: Cursor { position: mark_bytes, ..Cursor::default() }, ..Self::default() }
     }
@@ -211,7 +213,8 @@ pub struct RowReader {
     options: RowOptions,
     input: Input,
     syntax: Syntax,
-    /// The cursor after the last row that was returned, or after the header.
+    /// The input position from which reading would resume: after the last row that was returned, or
+    /// else after the header.
     committed: Cursor,
 }
 

@@ -8,7 +8,7 @@ use keld_schemas::Schema;
 use keld_schemas::json::Json;
 use serde_json::{Map, Value};
 
-use crate::cell_types::{self, CellType};
+use crate::csv_cell_types::{self, CellType};
 use crate::error::RecordError;
 use crate::pipe_record::{DecimalMark, Item, Payload};
 
@@ -58,7 +58,7 @@ impl RegisteredSchema {
             let value = match cell {
                 Value::String(_) | Value::Null => {
                     let text = cell.as_str().unwrap_or_default();
-                    cell_types::convert(text, self.types_of(name), mark)
+                    csv_cell_types::convert(text, self.types_of(name), mark)
                         .map_err(|reason| RecordError::Cell { column: name.clone(), reason })?
                 }
                 computed => Some(computed.clone()),
@@ -70,11 +70,11 @@ impl RegisteredSchema {
 
     fn types_of(&self, name: &str) -> Vec<CellType> {
         match &*self.schema {
-            Schema::Avro(schema) => cell_types::of_avro(schema, name),
-            Schema::Protobuf(schema) => cell_types::of_protobuf(schema, name),
+            Schema::Avro(schema) => csv_cell_types::of_avro(schema, name),
+            Schema::Protobuf(schema) => csv_cell_types::of_protobuf(schema, name),
             Schema::Json(schema) => {
                 let parse = || serde_json::from_str(&schema.canonical()).unwrap_or_default();
-                cell_types::of_json_schema(self.document.get_or_init(parse), name)
+                csv_cell_types::of_json_schema(self.document.get_or_init(parse), name)
             }
         }
     }

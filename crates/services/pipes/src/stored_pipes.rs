@@ -356,7 +356,8 @@ impl State {
         }
     }
 
-    /// The owner to store when `requester` declares the pipe `name` with `settings`.
+    /// Returns the owner to store when `requester` creates or replaces the pipe `name` with
+    /// `settings`.
     fn new_owner(
         &self,
         name: &str,

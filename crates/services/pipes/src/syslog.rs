@@ -9,8 +9,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::Text;
 use serde_json::{Map, Value};
 
-use crate::level::SEVERITIES;
 use crate::log_event::Event;
+use crate::log_level::SEVERITIES;
 use crate::log_line::program;
 use crate::time;
 

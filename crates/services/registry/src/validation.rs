@@ -66,9 +66,9 @@ pub(crate) struct Framed<'a> {
 pub(crate) struct CheckedSchema {
     /// The parsed schema. `None` if validating payloads does not need it.
     schema: Option<Arc<Schema>>,
-    /// Whether every payload with this schema ID is known to pass the check that the schema is
-    /// registered under the required subject. For Protobuf, the required subject can depend on the
-    /// payload's message type.
+    /// Whether the subject check is known to pass for every payload with this schema ID. The check
+    /// requires the schema to be registered under the subject that the topic expects. For Protobuf,
+    /// that subject can differ by the payload's message type.
     is_for_all: bool,
 }
 

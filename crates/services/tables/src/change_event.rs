@@ -7,7 +7,7 @@ use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
 use crate::error::RecordError;
-use crate::schema_types::TypeHint;
+use crate::type_hints::TypeHint;
 
 /// The placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
@@ -42,7 +42,8 @@ pub(crate) struct ChangeEvent {
     pub(crate) operation: Operation,
     /// The new row, without its unchanged fields.
     pub(crate) fields: Fields,
-    /// The names of the fields that keep their previous value.
+    /// The names of the fields that keep their previous value, because PostgreSQL omitted them as
+    /// unchanged TOAST values.
     pub(crate) unchanged: Vec<String>,
     /// The position of the change in PostgreSQL's WAL.
     pub(crate) lsn: Option<i64>,
@@ -133,8 +134,8 @@ fn is_unchanged(value: &Value) -> bool {
     }
 }
 
-/// The text that identifies a row. A JSON object is the same key with or without the wrapper, and
-/// with any spacing and field order.
+/// Converts a record key to a canonical text that identifies its row. For a JSON object, it ignores
+/// spacing, field order and Kafka Connect's `schema` and `payload` wrapper.
 pub(crate) fn canonical_key(bytes: &[u8]) -> String {
     match serde_json::from_slice(bytes) {
         Ok(mut key @ Value::Object(_)) => {

@@ -17,12 +17,12 @@ use serde_json::Value;
 use crate::change_event::{Fields, Operation};
 use crate::datum::Datum;
 use crate::error::{RecordError, TableError};
-use crate::evolution::{self, COLUMNS_MAX, Inference, WideningCost, fits};
+use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
 use crate::partition::{PartitionSpec, TimeTransform};
 use crate::record::{PendingRow, Record, Row, VALUE, ValueFormat};
-use crate::schema::{ColumnType, Field, Schema, is_free};
-use crate::schema_types::{Encoding, TypeHint};
+use crate::schema_evolution::{self, COLUMNS_MAX, Inference, WideningCost, fits};
 use crate::table::{Table, TableChange};
+use crate::type_hints::{Encoding, TypeHint};
 
 pub(crate) const PARTITION: &str = "_topic_partition";
 pub(crate) const OFFSET: &str = "_offset";
@@ -91,7 +91,7 @@ impl Mode {
     pub fn create_request(self, name: &str, location: Option<&str>) -> Vec<u8> {
         let fields = METADATA_COLUMNS.map(|(name, kind)| Field::new(name, kind)).into();
         let mut schema = Schema { fields, last_id: 0 };
-        evolution::assign_ids(&mut schema);
+        schema_evolution::assign_ids(&mut schema);
         Table::create_request(name, location, &schema, self.properties())
     }
 }
@@ -109,7 +109,8 @@ pub struct ColumnRules {
     /// Whether a value that does not fit its column is stored in the column `_other`. If false, its
     /// record is rejected.
     pub keeps_mismatches: bool,
-    /// The maximum size in bytes of a table whose data files may be rewritten to widen a column.
+    /// The size limit, in bytes, up to which an Iceberg table's data files may be rewritten in
+    /// order to widen a column's type.
     pub rewrite_bytes_max: i64,
     /// The transform and the column by which to partition. `None` keeps the table's spec.
     pub partitioning: Option<(TimeTransform, String)>,
@@ -121,7 +122,7 @@ pub struct ColumnRules {
 pub struct Layout {
     rules: Arc<ColumnRules>,
     table: Arc<Table>,
-    /// Whether an earlier release created the table.
+    /// Whether an earlier Keld release created the Iceberg table.
     is_legacy: bool,
     may_rewrite: bool,
     /// The IDs of the Iceberg fields that the table's partition specs, sort orders or identifier
@@ -133,7 +134,8 @@ pub struct Layout {
 /// valid under it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Evolution {
-    /// Existing data files stay valid.
+    /// The new schema only adds columns or widens them compatibly, so existing data files stay
+    /// valid.
     Extended(Schema),
     /// A column was replaced by one with a new field ID, so all data files must be rewritten before
     /// this schema can be used.
@@ -184,7 +186,7 @@ impl Schema {
     /// requires data files to be rewritten.
     pub fn with_text_fallback(mut self, old: &Self) -> Self {
         for (old, new) in old.fields.iter().zip(&mut self.fields) {
-            evolution::fall_back_to_text(&old.kind, &mut new.kind);
+            schema_evolution::fall_back_to_text(&old.kind, &mut new.kind);
         }
         self
     }
@@ -247,9 +249,9 @@ impl Layout {
         }
     }
 
-    /// Returns the declared type and encoding of the field `name`, from the record's schema or else
-    /// from the pipe's settings. If only the settings give an encoding, they win. For example, they
-    /// supply the time unit for a plain `long` in the schema.
+    /// Returns the declared type and JSON encoding of the field `name`. The record's schema takes
+    /// precedence over the pipe's settings, unless only the settings specify an encoding. For
+    /// example, the settings can supply the time unit for a plain `long` in the schema.
     pub(crate) fn hint<'a>(&'a self, fields: &'a Fields, name: &str) -> Option<&'a TypeHint> {
         let (of_schema, declared) = (fields.hint(name), self.rules.declared.get(name));
         let has_encoding = |hint: &&TypeHint| hint.encoding() != Encoding::Plain;
@@ -337,7 +339,7 @@ impl Layout {
             inference.adapt(&mut kind, value, hint, 0);
         }
         let Some(committed) = self.table.schema().find(&column.name) else { return Ok(kind) };
-        match evolution::cost(&committed.kind, &kind) {
+        match schema_evolution::cost(&committed.kind, &kind) {
             // A field that another engine made required cannot be supplied.
             _ if Datum::of_json(value, &kind, hint, &mut false).is_none() => Err(FIX_VALUE),
             WideningCost::Metadata => Ok(kind),
@@ -381,7 +383,8 @@ impl Layout {
         {
             schema.fields.extend(self.declared_type(name, None).map(|it| Field::new(name, it)));
         }
-        let is_replaced = evolution::finish(&mut schema, committed, self.table.partition_names());
+        let is_replaced =
+            schema_evolution::finish(&mut schema, committed, self.table.partition_names());
         if is_replaced { Evolution::Replaced(schema) } else { Evolution::Extended(schema) }
     }
 
@@ -441,8 +444,8 @@ impl Layout {
         };
     }
 
-    /// Starts a table change that sets the table's schema to `schema` and applies the pipe's
-    /// configured partitioning.
+    /// Starts building a commit to the Iceberg table. The commit sets the table's schema to
+    /// `schema`, and its partitioning to the one in the pipe's settings.
     pub fn change(&self, schema: Schema) -> Result<TableChange, TableError> {
         let mut change = TableChange::new(&self.table)?;
         if let Some((transform, name)) = &self.rules.partitioning {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use crate::data_file::{Content, DataFile, EncodedFile, OffsetRange, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
+use crate::iceberg_schema::Schema;
 use crate::parquet_reader::{FileParts, Projection};
 use crate::parquet_writer::FileWriter;
 use crate::row_index::RowIndex;
-use crate::schema::Schema;
 use crate::table::Table;
 
 /// The minimum number of consecutive small data files that a compaction merges.
@@ -22,10 +22,11 @@ const SIZE_TIERS: [i64; 4] = [4096, 512, 64, 8];
 /// Smaller ones lose their deleted rows when they are merged.
 const PURGE_BYTES_MIN: i64 = 1 << 20;
 
-/// The files of a topic partition to rewrite as one, oldest first. Empty if none are due.
+/// Selects the data files of one Kafka partition that should be compacted into one file, oldest
+/// first. Returns none if no compaction is needed.
 ///
-/// `index` must have the table's delete files. The owner of partition 0 also takes care of the
-/// files that other engines wrote.
+/// `index` must have the table's delete files. Files that other engines wrote count as files of
+/// partition 0.
 pub fn compaction_candidates(
     table: &Table,
     index: &RowIndex,
@@ -103,7 +104,8 @@ impl FileRewriter {
         })
     }
 
-    /// Returns the new file, unless all rows were deleted. `token` makes its name unique.
+    /// Finishes and returns the compacted data file, or `None` if all rows were deleted. `token`
+    /// makes the file name unique.
     pub fn finish(self, location: &str, token: &str) -> Result<Option<EncodedFile>, TableError> {
         let Some((range, partition)) = self.source else { return Ok(None) };
         let encoded = self.writer.finish(range.path(location, token), Content::Data, partition)?;

@@ -6,8 +6,8 @@ use keld_types::base64;
 use serde_json::{Map, Number, Value};
 
 use crate::decimal;
-use crate::schema::{ColumnType, Field};
-use crate::schema_types::{Encoding, TypeHint, latin1};
+use crate::iceberg_schema::{ColumnType, Field};
+use crate::type_hints::{Encoding, TypeHint, latin1};
 
 pub(crate) const DAY_US: i64 = 86_400_000_000;
 

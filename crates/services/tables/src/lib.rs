@@ -15,7 +15,7 @@ mod data_file;
 mod datum;
 mod decimal;
 mod error;
-mod evolution;
+mod iceberg_schema;
 mod manifest;
 mod parquet_reader;
 mod parquet_writer;
@@ -23,23 +23,23 @@ mod partition;
 mod record;
 mod row_encoding;
 mod row_index;
-mod schema;
-mod schema_types;
+mod schema_evolution;
 mod table;
+mod type_hints;
 mod upsert;
 
 pub use column_mapping::{ColumnRules, Evolution, Layout, Mode};
 pub use compaction::{FileRewriter, compaction_candidates};
 pub use data_file::{DataFile, EncodedFile, OffsetRange, relative_path};
 pub use error::{RecordError, TableError};
+pub use iceberg_schema::Schema;
 pub use parquet_reader::{FileParts, Projection};
 pub use partition::{PartitionSpec, TimeTransform};
 pub use record::{PendingRow, Record, Row};
 pub use row_encoding::write_data_files;
 pub use row_index::{FileKeys, PositionDeletes, RowIndex};
-pub use schema::Schema;
-pub use schema_types::TypeHint;
 pub use table::{Commit, CommitContext, CommitError, Isolation, ManifestScope, Table, TableChange};
+pub use type_hints::TypeHint;
 pub use upsert::{ChangeSet, StoredValues, has_partial_key_change};
 
 #[cfg(test)]

@@ -226,7 +226,8 @@ impl ManifestDraft {
         None
     }
 
-    /// The range of each partition field, by which readers skip manifests.
+    /// Builds the manifest's partition summaries: the lower and upper bound of each partition
+    /// field. Query engines use them to skip manifests.
     fn summaries(&self, spec: &PartitionSpec) -> Value {
         let summary = |name: String| {
             let values = self.entries.iter().map(|entry| &entry["data_file"]["partition"][&name]);

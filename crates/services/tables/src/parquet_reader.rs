@@ -16,7 +16,7 @@ use crate::data_file::DataFile;
 use crate::datum::Datum;
 use crate::decimal;
 use crate::error::TableError;
-use crate::schema::{ColumnType, Field, Schema};
+use crate::iceberg_schema::{ColumnType, Field, Schema};
 
 /// The number of bytes that are first read from the end of a file. They usually hold the footer.
 const TAIL_BYTES: u64 = 256 << 10;
@@ -174,7 +174,8 @@ impl FileParts {
         Ok(())
     }
 
-    /// The byte ranges to fetch next. Empty once `projection` can be read.
+    /// Returns the byte ranges of the Parquet file that the caller must fetch next in order to read
+    /// the columns and rows in `projection`. Empty once all of them have been fetched.
     pub fn missing(&self, projection: &Projection) -> Result<Vec<Range<u64>>, TableError> {
         let end =
             |length: u64| Vec::from_iter(Some(self.length.saturating_sub(length)..self.length));
@@ -298,7 +299,8 @@ impl ChunkReader for FileParts {
 }
 
 impl LeafPath<'_> {
-    /// Reads the column's next values into `rows`.
+    /// Reads this Parquet column's values for the next `rows.len()` rows, and stores each at its
+    /// place in its row.
     fn read(&self, column: &mut ColumnReader, rows: &mut [Datum]) -> Result<(), ParquetError> {
         let is_decimal = matches!(self.kind, ColumnType::Decimal(..));
         let integer = |value: i64| {

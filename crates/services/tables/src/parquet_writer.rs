@@ -16,7 +16,7 @@ use crate::data_file::{ColumnStats, Content, DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::decimal;
 use crate::error::TableError;
-use crate::schema::{ColumnType, Field};
+use crate::iceberg_schema::{ColumnType, Field};
 
 /// The Zstandard compression level, which is that library's default.
 const LEVEL: i32 = 3;
@@ -220,7 +220,8 @@ fn fixed_length(kind: &ColumnType) -> usize {
     }
 }
 
-/// Appends the values of sibling fields to their Parquet columns. Returns the bytes that they take.
+/// Splits the `values` of a row or struct into the buffers of their Parquet leaf columns (record
+/// shredding). Returns the size of the appended values in bytes.
 fn shred_all(
     fields: &[Field],
     values: &[Datum],

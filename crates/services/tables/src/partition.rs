@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::data_file::Partition;
 use crate::datum::{DAY_US, Datum};
-use crate::schema::{ColumnType, Schema};
+use crate::iceberg_schema::{ColumnType, Schema};
 
 /// A partition transform that maps a time to a number of units since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::change_event::{ChangeEvent, Fields, Operation, canonical_key};
 use crate::error::RecordError;
-use crate::schema_types::TypeHint;
+use crate::type_hints::TypeHint;
 
 /// The name of the column that stores record values that are not JSON objects.
 pub(crate) const VALUE: &str = "value";
@@ -40,7 +40,8 @@ pub struct Record {
     pub hint: Option<Arc<TypeHint>>,
 }
 
-/// A record that a table has accepted. Its value stays unparsed, which takes a tenth of the memory.
+/// A Kafka record that has been checked to fit an Iceberg table, and is buffered until the next
+/// commit. Its value is kept as bytes, which take a tenth of the memory of parsed JSON.
 #[derive(Debug)]
 pub struct Row {
     pub(crate) record: Record,
@@ -96,8 +97,8 @@ pub(crate) enum Origin {
     Unknown,
 }
 
-/// Identifies a row that is already stored in the Iceberg table, by its key and optionally a point
-/// in the change order.
+/// Identifies a version of a row that is already stored in the Iceberg table: either the live row
+/// with a key, or the newest row with that key before a given change event.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct StoredRow {
     pub(crate) key: String,
@@ -107,7 +108,8 @@ pub(crate) struct StoredRow {
 }
 
 impl Row {
-    /// Parses a record as a change. Also returns the fields of the new row.
+    /// Parses a Kafka record as a row change for a table in upsert mode. Returns the change and the
+    /// fields of the new row.
     pub(crate) fn of_change(mut record: Record) -> Result<(Self, Fields), RecordError> {
         let ChangeEvent { operation, fields, unchanged, lsn } =
             ChangeEvent::parse(record.value.as_deref(), record.hint.clone())?;
@@ -178,7 +180,8 @@ impl Row {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ValueFormat {
     pub(crate) decodes_decimals: bool,
-    /// Whether the column [`VALUE`] is binary.
+    /// Whether the column [`VALUE`], which stores record values that are not JSON objects, has the
+    /// Iceberg type `binary`.
     pub(crate) is_binary: bool,
 }
 

@@ -11,13 +11,14 @@ use crate::column_mapping::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME
 use crate::data_file::{Content, EncodedFile, OffsetRange, Partition};
 use crate::datum::{Datum, has_nanoseconds};
 use crate::error::TableError;
+use crate::iceberg_schema::{ColumnType, Field};
 use crate::parquet_writer::{FileWriter, ROW_GROUP_BYTES_MAX};
 use crate::record::{Origin, PendingRow, Row, ValueFormat};
-use crate::schema::{ColumnType, Field};
 use crate::table::TableChange;
 use crate::upsert::StoredValues;
 
-/// Encodes `rows` with the schema and partition spec of `change`. `token` makes the names unique.
+/// Encodes `rows` as Parquet data files, with the Iceberg schema and partition spec of the commit
+/// `change`. `token` makes the file names unique.
 pub fn write_data_files(
     layout: &Layout,
     change: &TableChange,

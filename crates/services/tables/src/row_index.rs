@@ -11,15 +11,15 @@ use crate::column_mapping::KEY;
 use crate::data_file::{Content, DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
+use crate::iceberg_schema::{ColumnType, Field, Schema};
 use crate::parquet_reader::{FileParts, Projection};
 use crate::parquet_writer::FileWriter;
-use crate::schema::{ColumnType, Field, Schema};
 use crate::table::Table;
 
 /// A table partition's delete files are merged once there are this many.
 const DELETE_FILES_MAX: usize = 12;
 
-/// The minimum number of delete files that a merge takes.
+/// The minimum number of Iceberg delete files that are merged into one.
 const MERGED_DELETE_FILES_MIN: usize = 4;
 
 /// The first 16 bytes of a key's SHA-256, which producers cannot make collide.

@@ -9,8 +9,8 @@
 //! | `data/deletes-TOKEN-N.parquet` | position deletes |
 
 mod commit;
-mod expiry;
 mod rest;
+mod snapshot_expiry;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -20,9 +20,9 @@ use serde_json::Value;
 pub use self::commit::{Commit, CommitContext, CommitError, Isolation, TableChange};
 use crate::data_file::{Content, DataFile, relative_path};
 use crate::error::TableError;
+use crate::iceberg_schema::{Field, Schema, is_free};
 use crate::manifest::{self, Manifest};
 use crate::partition::{PartitionField, PartitionSpec, TimeTransform};
-use crate::schema::{Field, Schema, is_free};
 
 /// How many manifests [`ManifestScope::Recent`] loads. The data files in older manifests are too
 /// large to compact.
@@ -47,9 +47,10 @@ pub struct Table {
 /// The set of manifests to load from a table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ManifestScope {
-    /// The newest manifests that Keld wrote, which is enough to append and compact.
+    /// Load only the newest Iceberg manifests that Keld wrote. That is enough for appending and
+    /// compacting.
     Recent,
-    /// Every manifest.
+    /// Load all manifests of the Iceberg table's current snapshot.
     All,
 }
 
@@ -145,14 +146,16 @@ impl Table {
         self.document["table-uuid"] == other.document["table-uuid"]
     }
 
-    /// Whether this version still has the current snapshot of `earlier`.
+    /// Whether this version of the Iceberg table still contains the snapshot that was current in
+    /// the version `earlier`.
     pub fn includes(&self, earlier: &Self) -> bool {
         let Some(snapshot) = earlier.snapshot() else { return true };
         self.snapshots().iter().any(|known| known["snapshot-id"] == snapshot["snapshot-id"])
     }
 
-    /// Whether the snapshot that the commit `attempt` created is older than every snapshot of this
-    /// table version. If so, the commit may have succeeded and its snapshot expired since.
+    /// Whether this version of the Iceberg table has only snapshots newer than the one that the
+    /// commit `attempt` created. The absence of that snapshot then proves nothing: the commit may
+    /// have succeeded, and its snapshot expired since.
     pub fn may_have_expired(&self, attempt: &Self) -> bool {
         let sequence = |snapshot: &Value| snapshot["sequence-number"].as_i64();
         let pair = self.snapshots().first().zip(attempt.snapshot());
@@ -261,7 +264,8 @@ impl Table {
         self.snapshot()?["summary"]["total-files-size"].as_str()?.parse().ok()
     }
 
-    /// The field IDs that a partition spec, a sort order or the row identifier refers to.
+    /// Returns the IDs of the Iceberg fields that the table's partition specs, sort orders or
+    /// identifier fields refer to.
     pub(crate) fn pinned_ids(&self) -> BTreeSet<i32> {
         let lists = ["partition-specs", "sort-orders"].map(|name| items(&self.document[name]));
         let fields = lists.into_iter().flatten().flat_map(|list| items(&list["fields"]));
@@ -277,8 +281,8 @@ impl Table {
         fields.filter_map(|field| Some(field["name"].as_str()?.to_lowercase())).collect()
     }
 
-    /// Returns the table's partition spec with this `id`. Fails unless it has only time transforms
-    /// of top-level columns, since Keld cannot write files for other specs.
+    /// Returns the Iceberg table's partition spec with this `id`. Fails if Keld cannot write files
+    /// for it: Keld supports only time transforms, such as `day`, of top-level columns.
     fn spec(&self, id: i64) -> Result<PartitionSpec, TableError> {
         if self.document.is_null() {
             return Ok(PartitionSpec::default());

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 
 use crate::datum::Datum;
-use crate::schema::ColumnType;
+use crate::iceberg_schema::ColumnType;
 use crate::{
     ChangeSet, ColumnRules, Commit, CommitContext, DataFile, EncodedFile, Evolution, FileKeys,
     FileParts, FileRewriter, Layout, ManifestScope, Mode, PendingRow, PositionDeletes, Projection,
@@ -136,7 +136,8 @@ impl MemoryTable {
         Layout::new(&self.rules, &self.table).expect("the same mode")
     }
 
-    /// Commits records, and returns the errors of those that the table refuses.
+    /// Writes `records` to the test table in one commit, and returns the errors of the records that
+    /// were rejected.
     fn write(&mut self, records: impl IntoIterator<Item = Record>) -> Vec<RecordError> {
         let (mut partitions, mut errors, layout) = (vec![Vec::new(); 3], Vec::new(), self.layout());
         for record in records {
@@ -188,7 +189,8 @@ impl MemoryTable {
         self.write(values.iter().map(|value| record(value)))
     }
 
-    /// Replaces `files` with one file, and returns the committed change.
+    /// Rewrites the test table's data `files` as one file with `schema`, commits that, and returns
+    /// the committed change.
     fn rewrite(
         &mut self,
         files: &[DataFile],
@@ -208,7 +210,8 @@ impl MemoryTable {
         Ok(change)
     }
 
-    /// Compacts the files that are due, and returns the last change of data files.
+    /// Compacts the test table's data files and delete files where needed. Returns the last commit
+    /// that rewrote data files, if any.
     fn compact(&mut self) -> Option<TableChange> {
         let mut last = None;
         for partition in 0..3 {
@@ -229,7 +232,8 @@ impl MemoryTable {
         last
     }
 
-    /// The live rows in offset order, without null values, partitions, offsets and times.
+    /// Returns the test table's undeleted rows as JSON, in offset order. Null fields and the
+    /// partition, offset and time columns are omitted.
     fn rows(&self) -> Vec<Value> {
         let projection = Projection::all(self.table.schema());
         let (kind, mut rows) = (ColumnType::Struct(projection.fields.clone()), Vec::new());

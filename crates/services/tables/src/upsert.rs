@@ -11,17 +11,17 @@ use crate::column_mapping::{KEY, LSN, OFFSET, OTHER, PARTITION, TIME};
 use crate::data_file::{DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
+use crate::iceberg_schema::Schema;
 use crate::parquet_reader::{FileParts, Projection};
 use crate::record::{Change, ChangeOrder, Origin, PendingRow, Row, StoredRow};
 use crate::row_index::{FileKeys, KeyHash, PositionDeletes, RowIndex, delete_file_path, key_hash};
-use crate::schema::Schema;
 use crate::table::{Isolation, Table, TableChange};
 
 /// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.
 const TRUNCATED: &str = "keld.truncated";
 
-/// The unchanged TOAST values that new rows take from existing rows of the table, by existing row
-/// and column name.
+/// The TOAST values that were read from the Iceberg table's existing rows, keyed by row and then by
+/// column name. They complete the change events in which PostgreSQL omitted an unchanged value.
 #[derive(Debug, Default)]
 pub struct StoredValues(BTreeMap<StoredRow, (Recency, BTreeMap<String, Datum>)>);
 
@@ -59,7 +59,8 @@ impl Truncation {
 #[derive(Debug, Default)]
 pub struct ChangeSet {
     rows: Vec<PendingRow>,
-    /// The sorted keys whose stored rows are replaced or deleted.
+    /// The sorted hashes of the keys whose existing rows in the Iceberg table are replaced or
+    /// deleted.
     changed: Vec<KeyHash>,
     /// The last buffered `TRUNCATE` of each partition.
     truncations: Vec<Truncation>,
@@ -86,8 +87,9 @@ enum Version {
 struct Fold<'a> {
     versions: BTreeMap<&'a str, Version>,
     keyless: Vec<PendingRow>,
-    /// The rows that the delete events of primary key changes removed, by old and new key. They are
-    /// kept for the matching insert events.
+    /// A primary key change arrives as a delete event and an insert event. This map holds the rows
+    /// that such delete events removed, by old and new key, until the matching insert events are
+    /// applied.
     moved: BTreeMap<&'a (String, String), VecDeque<Version>>,
     /// For each primary key change, by old and new key: the number of its delete events that have
     /// not been applied yet.
@@ -172,8 +174,8 @@ impl<'a> Fold<'a> {
 }
 
 impl ChangeSet {
-    /// Computes the net effect of buffered change events on `table`. `partitions` holds the rows of
-    /// each Kafka partition, in offset order.
+    /// Computes the net effect of buffered change events on the Iceberg `table`. `partitions` holds
+    /// the events of each Kafka partition, in offset order.
     pub fn new(table: &Table, partitions: &[Vec<Arc<Row>>]) -> Self {
         let is_truncate = |change: &Change| change.operation == Operation::Truncate;
         let of_row = |row: &Row| Truncation { order: row.order(), partition: row.record.partition };
@@ -273,9 +275,9 @@ impl ChangeSet {
         Some(Projection { fields, rows: self.truncations.is_empty().then_some(rows) })
     }
 
-    /// Scans one data file for the unchanged values that new rows take from old ones, and for the
-    /// rows that a `TRUNCATE` deletes. `deleted` holds the sorted positions of the file's already
-    /// deleted rows.
+    /// Scans one Iceberg data file for two things: the unchanged TOAST values that updated rows
+    /// must copy from their old versions, and the rows that a `TRUNCATE` deletes. `deleted` holds
+    /// the sorted positions of the file's already deleted rows.
     pub fn read(
         &mut self,
         file: &DataFile,

@@ -33,7 +33,7 @@ mod reset_offsets;
 mod share_groups;
 mod streams_application_reset;
 mod streams_groups;
-mod table;
+mod table_output;
 mod topics;
 mod transactions;
 mod verifiable;

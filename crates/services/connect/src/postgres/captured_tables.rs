@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::source_offsets;
 
-/// The start of the position keys under which tables are stored. The table's topic follows.
+/// The key prefix under which the `postgres` source stores each captured table's columns among its
+/// source positions. The full key is `table/TOPIC`.
 pub(crate) const KEY_PREFIX: &str = "table/";
 
 /// The columns of a captured table.
@@ -18,7 +19,8 @@ pub(crate) struct CapturedTable {
     #[serde(default)]
     pub(crate) name: Option<(String, String)>,
     pub(crate) columns: Vec<Column>,
-    /// When the source stored the columns, in milliseconds since the Unix epoch.
+    /// When the `postgres` source recorded this list of columns, in milliseconds since the Unix
+    /// epoch.
     pub(crate) since_ms: i64,
 }
 

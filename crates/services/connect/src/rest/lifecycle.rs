@@ -9,7 +9,7 @@ use keld_pipes::{Change, ChangeError, Requester};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::descriptions::{nodes, status};
+use super::connector_info::{nodes, status};
 use super::error::{RestError, RestResult};
 use crate::config_store::{PipeStore, StoreError};
 use crate::connector_types::KINDS;

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::descriptions::pipe;
+use super::connector_info::pipe;
 use super::error::{RestError, RestResult};
 use super::lifecycle::PipeEditor;
 use crate::config_store::make_topic;

@@ -35,7 +35,8 @@ pub enum SecretError {
     OtherReceiver {
         /// The name of the setting that holds the secret.
         secret: String,
-        /// The changed setting, which decides which server receives the secret.
+        /// The name of the changed setting, such as a URL, that would redirect the stored secret to
+        /// another server.
         changed: String,
     },
 }

@@ -5,8 +5,8 @@
 
 mod catalog;
 mod compaction;
-mod directory;
-pub(crate) mod rename;
+mod directory_commit;
+pub(crate) mod rename_column;
 mod rest_catalog;
 mod rest_client;
 mod settings;
@@ -38,26 +38,28 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 /// the commit interval.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
 
-/// How long a commit waits for the second event of a primary key change if the sink has all
-/// partitions of the topic. That event is then sure to arrive, unless a transform drops it or an
-/// earlier commit included it.
+/// A primary key change arrives as a delete event and an insert event. This is how long an Iceberg
+/// commit waits for the second one if the sink consumes all partitions of the topic. The event is
+/// then sure to arrive, unless a transform drops it or an earlier commit included it.
 const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a commit waits for the second event of a primary key change if the sink has only some
-/// of the topic's partitions. Another node may then receive that event instead.
+/// A primary key change arrives as a delete event and an insert event. This is how long an Iceberg
+/// commit waits for the second one if the sink consumes only some of the topic's partitions.
+/// Another node may then receive that event instead.
 const SHARED_KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct TableSink {
     client: Client,
     settings: Arc<Settings>,
-    /// The registered schema of the most recent record that had one, with its types.
+    /// The most recent Schema Registry schema seen on a record, cached with the column types that
+    /// it declares.
     schema: Option<(Arc<Schema>, Arc<TypeHint>)>,
     tables: BTreeMap<TopicName, BufferedTable>,
-    /// The next offset of each partition whose rows are committed to an Iceberg table, until
-    /// [`Sink::settle`] returns it for the consumer group's commit.
+    /// For each partition, the offset up to which its records are committed to an Iceberg table. An
+    /// entry is removed when [`Sink::settle`] returns it, so that the consumer group commits it.
     durable: BTreeMap<TopicPartition, Offset>,
-    /// Whether the runner may not have written the last batch's dead-letter records yet. It writes
-    /// them before it calls the sink again, except when that call is the final flush.
+    /// Whether the dead-letter records of the last batch may still be unwritten. The sink runner
+    /// writes them before its next call to the sink, except before the final flush.
     has_open_batch: bool,
 }
 
@@ -183,7 +185,9 @@ impl TableSink {
         Ok(WriteOutcome { refused, is_buffered: true, ..WriteOutcome::default() })
     }
 
-    /// Commits the tables that are due, and returns the offsets for the consumer group.
+    /// Commits the buffered rows of each Iceberg table whose commit interval has elapsed, or of all
+    /// tables if `is_last` or the buffers are full. Returns the offsets that the consumer group may
+    /// commit.
     async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, String> {
         if std::mem::take(&mut self.has_open_batch) && is_last {
             // A commit would move the offsets past records that are in neither destination.

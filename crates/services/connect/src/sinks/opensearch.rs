@@ -170,7 +170,8 @@ fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>,
     Ok(rejected)
 }
 
-/// The positions in a bulk request of the `index` actions that a data stream refused.
+/// Parses an OpenSearch bulk response, and returns the positions of the `index` actions that failed
+/// because their target is a data stream, which accepts only `create`.
 fn sent_to_data_streams(body: &[u8]) -> Vec<usize> {
     let items = serde_json::from_slice::<BulkResponse>(body).map(|it| it.items).unwrap_or_default();
     let needs_create = |item: &BulkItem| match item {

@@ -227,10 +227,10 @@ impl PostgresSink {
         now < since + self.foreign_key_wait
     }
 
-    /// Tracks since when the partition's record at `offset` has been postponed by a foreign key
-    /// violation. `None` means that no record is postponed. The start time is kept, even after the
-    /// wait has timed out, until a batch has no foreign key violation. A series of rows with
-    /// missing parents thus waits only once.
+    /// Records that the partition's record at `offset` is postponed because it violates a foreign
+    /// key, or that none is if `offset` is `None`. The wait's start time is reset only by a batch
+    /// without such a violation, not by a timeout. A series of rows with missing parent rows
+    /// therefore waits only once.
     fn track_wait(
         &mut self,
         partition: &TopicPartition,

@@ -41,7 +41,8 @@ const LEVELS: [&[(&str, Operator)]; 5] = [
     &[("*", Operator::Multiply), ("/", Operator::Divide), ("%", Operator::Remainder)],
 ];
 
-/// The index of the comparisons in [`LEVELS`]. The levels after it are arithmetic.
+/// The index of the comparison operators in the precedence table [`LEVELS`]. The later entries hold
+/// the arithmetic operators.
 const COMPARISON: usize = 2;
 
 /// Each function with its minimum and maximum number of arguments.

@@ -130,7 +130,8 @@ impl Type {
         matches!(self.id, JSON | JSONB)
     }
 
-    /// A type that holds this one's values and exists in every database.
+    /// Returns this type if it is built into PostgreSQL, and otherwise `text`, because a custom
+    /// type may not exist in another database.
     pub(crate) fn portable(self) -> Self {
         if self.is_built_in() { self } else { Self::TEXT }
     }

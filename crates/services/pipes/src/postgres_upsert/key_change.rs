@@ -21,7 +21,8 @@ pub const CREATE_MOVED_ROWS: &str =
 
 /// How the sink applies one of the two events of a key change.
 pub(super) enum KeyChange {
-    /// Run this statement, and then apply the event as usual.
+    /// Run this SQL statement first, and then apply the change event as an ordinary upsert or
+    /// delete.
     Prepare(String),
     /// Complete the insert event with the TOAST values of the old row, which the delete event saved
     /// in `keld_moved_rows`. Holds the SQL expression that identifies the saved row.
@@ -29,7 +30,8 @@ pub(super) enum KeyChange {
 }
 
 impl TargetTable {
-    /// Whether the statements for `items` use the table that [`CREATE_MOVED_ROWS`] creates.
+    /// Whether applying the records `items` needs the helper table that [`CREATE_MOVED_ROWS`]
+    /// creates. That table holds the old row during a primary key change.
     pub fn needs_moved_rows(&self, items: &[Item]) -> bool {
         !self.can_update_key() && items.iter().any(has_unchanged)
     }

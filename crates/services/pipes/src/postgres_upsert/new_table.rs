@@ -12,8 +12,9 @@ use crate::postgres::{Column, Type, identifier, quoted};
 /// The name of the primary key column for record keys that are not among the value's fields.
 const RECORD_KEY: &str = "record_key";
 
-/// Returns the columns of a table for `items`, or none if no item has a row. `source` has the
-/// columns of the table from which the records were captured, if those are known.
+/// Chooses the columns of a new PostgreSQL table that is to store the records `items`. Returns no
+/// columns if no record contains a row. `source` has the columns of the table from which the
+/// records were captured, if those are known.
 pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
     let mut types: Vec<(String, Option<Type>)> = Vec::new();
     let mut keys: Option<Vec<String>> = None;
@@ -65,7 +66,8 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
     types.into_iter().map(column).collect()
 }
 
-/// Returns the index and the error of each item that is not a row change at all.
+/// Returns the index and the error of each record in `items` that cannot be parsed as a row or a
+/// Debezium change event.
 pub fn unreadable(items: &[Item]) -> Vec<(usize, String)> {
     let errors = items.iter().map(|item| envelope::operation(item).err());
     errors.enumerate().filter_map(|(index, error)| Some((index, error?))).collect()

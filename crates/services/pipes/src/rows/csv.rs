@@ -39,7 +39,7 @@ pub(super) struct CsvParser {
     names: Vec<String>,
     /// The tokenizer, and the separator for which it was built.
     reader: Option<(Reader, u8)>,
-    /// How many pending bytes the tokenizer has seen of the current row.
+    /// How many buffered bytes of the current CSV row have already been fed to the tokenizer.
     scanned: usize,
     /// The unquoted cells of the current row, and where each ends.
     cells: Vec<u8>,
@@ -216,9 +216,9 @@ impl CsvParser {
         Some(Row::invalid(input.line(), input.take(length), error))
     }
 
-    /// Returns another separator that occurs in `text`, a row that parsed as a single field, if
-    /// that suggests that `separator` is wrong. Either `separator` was detected in a title line, or
-    /// the user chose one that the header does not contain.
+    /// Called for a CSV row, `text`, that parsed as a single field. Returns another separator that
+    /// occurs in the row, if `separator` is probably wrong. That is the case if `separator` was
+    /// detected in a title line, or if the user chose it and the header does not contain it.
     fn other_separator(&self, text: &[u8], separator: u8, options: &RowOptions) -> Option<u8> {
         let other = detect_separator(text, true, separator).filter(|it| *it != separator)?;
         let is_detected = options.format == RowFormat::Csv { separator: None };
@@ -227,7 +227,8 @@ impl CsvParser {
         (options.columns.is_empty() && (is_detected || is_in_header)).then_some(other)
     }
 
-    /// Converts the scanned row. Returns `None` for the header and for a blank row.
+    /// Converts the CSV row that was just tokenized to a record. Returns `None` for the header and
+    /// for a blank row.
     fn convert(
         &mut self,
         line: u64,

@@ -27,7 +27,8 @@ pub(super) struct Cursor {
     pub(super) is_in_row: bool,
     /// Whether the cursor is inside a top-level JSON array.
     pub(super) is_in_array: bool,
-    /// The scanner's state inside an oversized JSON item whose start was already returned.
+    /// The JSON scanner's nesting state, if the cursor is inside a value that is too large to
+    /// buffer and whose first part was already returned.
     pub(super) in_item: Option<Nesting>,
 }
 
@@ -90,18 +91,21 @@ impl Input {
         self.cursor.lines + 1
     }
 
-    /// The length of the pending bytes up to the first line break, if one has arrived.
+    /// Returns the number of buffered bytes before the first line break, or `None` if the buffer
+    /// has no line break yet.
     pub(super) fn line_length(&self) -> Option<usize> {
         memchr::memchr2(b'\n', b'\r', &self.pending)
     }
 
-    /// The first character boundary at or after `length`.
+    /// Returns the first UTF-8 character boundary in the buffered input at or after the byte index
+    /// `length`.
     pub(super) fn boundary(&self, length: usize) -> usize {
         let rest = self.pending.get(length..).unwrap_or_default();
         length + rest.iter().take(3).take_while(|byte| is_continuation(**byte)).count()
     }
 
-    /// Removes and returns the first `length` pending bytes.
+    /// Removes and returns the first `length` bytes of the buffered input, and advances the
+    /// position and line count past them.
     pub(super) fn take(&mut self, length: usize) -> Bytes {
         let taken = self.pending.split_to(length).freeze();
         for &byte in taken.iter() {
@@ -129,7 +133,8 @@ fn is_continuation(byte: u8) -> bool {
     byte & 0xc0 == 0x80
 }
 
-/// Decodes a row or a part of one. `is_utf_8` tells whether the whole row is valid UTF-8.
+/// Decodes the bytes of a row, or of a part of one, to text. If the whole row is not valid UTF-8
+/// (`is_utf_8` is false), it uses the configured fallback encoding, by default Windows-1252.
 pub(super) fn decode<'a>(bytes: &'a [u8], is_utf_8: bool, options: &RowOptions) -> Cow<'a, str> {
     match is_utf_8 {
         true => String::from_utf8_lossy(bytes),

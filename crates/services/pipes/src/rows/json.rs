@@ -11,7 +11,7 @@ use crate::pipe_record::Payload;
 
 #[derive(Debug, Default)]
 pub(super) struct JsonScanner {
-    /// How many pending bytes belong to the current item so far.
+    /// How many buffered bytes have been scanned so far as part of the current JSON value.
     scanned: usize,
     nesting: Nesting,
     /// The input position just after the `[` of a top-level JSON array that has just begun.
@@ -80,7 +80,8 @@ impl JsonScanner {
         })
     }
 
-    /// Continues the current item in the first `limit` bytes. Returns whether it has ended.
+    /// Continues scanning the current JSON value, up to the byte index `limit` of `bytes`. Returns
+    /// whether the value's end was found.
     fn scan(&mut self, bytes: &[u8], limit: usize) -> bool {
         for &byte in bytes.get(self.scanned..bytes.len().min(limit)).unwrap_or_default() {
             // A number, `true`, `false` or `null` ends only with the byte after it.
@@ -97,8 +98,8 @@ impl JsonScanner {
     }
 }
 
-/// Skips white space and the punctuation of top-level arrays. Returns the place after the last
-/// opening bracket that it skipped.
+/// Skips to the next JSON value, past white space and the brackets and commas of top-level arrays.
+/// Returns the input position after the last `[` that it skipped, if any.
 fn skip_to_item(input: &mut Input) -> Option<Cursor> {
     let mut array_start = None;
     loop {

@@ -14,7 +14,8 @@ fn shown(row: &Row) -> String {
     }
 }
 
-/// Reads `bytes` in chunks. If `restarts`, a new reader continues after each row.
+/// Parses the rows in `bytes`, which are fed to the reader `chunk` bytes at a time. If `restarts`
+/// is set, the reader is recreated from its checkpoint after each row.
 fn read_in_chunks(options: &RowOptions, bytes: &[u8], chunk: usize, restarts: bool) -> Vec<String> {
     let (encoding, mark) = Encoding::of_head(bytes);
     let mut reader = RowReader::new(options.clone(), encoding, RowCheckpoint::start(mark as u64));

@@ -99,7 +99,8 @@ fn without(value: &Value, is_dropped: &dyn Fn(&str, &Value) -> bool) -> Value {
     }
 }
 
-/// Deep-merges `above` into `below`. Named array entries replace those of the same name.
+/// Deep-merges two JSON values, with `above` taking precedence. In arrays, an entry of `above`
+/// replaces the entry of `below` that has the same name.
 fn merge(below: Value, above: Value) -> Value {
     match (below, above) {
         (Value::Object(mut below), Value::Object(above)) => {

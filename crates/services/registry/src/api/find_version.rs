@@ -49,11 +49,11 @@ pub(super) struct SchemaRequest {
 /// The subject version that a schema registration requests: any, the latest, or a specific number.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum VersionRequest {
-    /// The registration returns any existing version of the subject that has the same schema. If
-    /// there is none, it creates a new version.
+    /// Registering the schema reuses any existing version of the subject that has the same schema.
+    /// If there is none, it creates a new version.
     Any,
-    /// The registration returns the subject's latest version if that has the same schema. If not,
-    /// it creates a new version.
+    /// Registering the schema reuses the subject's latest version if that has the same schema.
+    /// Otherwise it creates a new version.
     Latest,
     Number(i32),
 }

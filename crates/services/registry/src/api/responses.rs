@@ -64,7 +64,8 @@ impl SchemaResponse {
         }
     }
 
-    /// The response to a registration. It is the same whether or not the version is new.
+    /// Builds the response to a request that registers a schema. It is the same whether the request
+    /// created the subject version or found an existing one.
     pub(super) fn of_registration(number: i32, version: &Version) -> Self {
         Self { version: Some(number), id: Some(version.id), ..Self::of_content(&version.content) }
     }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::expiry::REPLACED;
+use super::snapshot_expiry::REPLACED;
 use super::{MANIFEST_PREFIX, Table, items, schema_of};
 use crate::data_file::{Content, DataFile, relative_path};
 use crate::error::TableError;
+use crate::iceberg_schema::{Schema, fields_json};
 use crate::manifest::{self, Manifest, ManifestDraft, SnapshotNumbers};
 use crate::partition::PartitionSpec;
-use crate::schema::{Schema, fields_json};
 
 /// A commit adds its files to an existing Keld-written manifest only while that manifest has fewer
 /// entries than this.
@@ -24,7 +24,7 @@ const FILES_MAX: usize = 200;
 /// The changes that one commit makes to a table.
 #[derive(Clone, Debug)]
 pub struct TableChange {
-    /// The version on which the change was prepared.
+    /// The version of the Iceberg table on which this change is based.
     pub base: Arc<Table>,
     /// The schema after the commit.
     pub schema: Schema,
@@ -32,12 +32,14 @@ pub struct TableChange {
     pub added: Vec<DataFile>,
     /// The locations of the files that the commit removes.
     pub removed: BTreeSet<String>,
-    /// The table properties to set. They must not have changed since `base`.
+    /// The Iceberg table properties to set. The commit conflicts if another writer has changed one
+    /// of them since the table version `base`.
     pub properties: BTreeMap<String, String>,
     /// Which concurrent commits conflict with this change. At any level, a commit after `base`
     /// conflicts if it touched the same files or table properties.
     pub isolation: Isolation,
-    /// Whether the commit keeps the table's rows as they are.
+    /// Whether the commit only rewrites files, as a compaction does, and neither adds nor deletes
+    /// rows.
     pub is_rewrite: bool,
     /// The default partition spec after the commit.
     pub(crate) spec: PartitionSpec,
@@ -56,7 +58,8 @@ pub enum Isolation {
     /// A concurrent commit that adds delete files also conflicts, because they may refer to rows
     /// that this change moves to other files.
     NoNewDeletes,
-    /// Every concurrent commit that adds a snapshot conflicts.
+    /// The strictest level: the change conflicts with any concurrent commit that adds a snapshot to
+    /// the table.
     SameSnapshot,
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Table, items};
 use crate::error::TableError;
-use crate::schema::{Schema, fields_json};
+use crate::iceberg_schema::{Schema, fields_json};
 
 impl Table {
     /// Parses the response to loading, creating, registering or updating the table `name`.
@@ -132,9 +132,9 @@ fn added<'a>(
     items(&new[list]).iter().filter(move |entry| !known.iter().any(|known| known[id] == entry[id]))
 }
 
-/// Returns the ID with which an update request selects the schema or partition spec `wanted`. That
-/// is -1, meaning "last added", if the same request adds it, because the catalog may assign it
-/// another ID.
+/// Returns the ID by which an Iceberg REST update request refers to the schema or partition spec
+/// with the ID `wanted`. If the same request adds that schema or spec, the catalog may renumber it,
+/// so the result is -1, which means "last added".
 fn selected(old: &Value, new: &Value, list: &str, id: &str, wanted: &Value) -> Value {
     let is_last_added = added(old, new, list, id).last().is_some_and(|entry| entry[id] == *wanted);
     if is_last_added { (-1).into() } else { wanted.clone() }

@@ -107,7 +107,7 @@ impl Kind {
     }
 }
 
-/// A cluster under test.
+/// A cluster that `keld bench` measures, with its test topic and its results so far.
 struct Target {
     name: String,
     client: Client,

@@ -166,7 +166,8 @@ impl Consume {
         }
     }
 
-    /// Also accepts `-o json`, for consistency with other commands.
+    /// Whether the output is JSON, which is selected by `--json` or, as in other commands, by `-o
+    /// json`.
     fn is_json(&self) -> bool {
         self.json || self.offset.iter().any(|word| word == JSON_FORM)
     }
@@ -521,7 +522,8 @@ fn may_commit(settings: &Properties) -> bool {
     !["false", "f", "0"].iter().any(|word| value.eq_ignore_ascii_case(word))
 }
 
-/// Warns that `-o` is ignored, because a group resumes from its committed offsets.
+/// Returns a warning if the start offset given with `-o` has no effect, because the consumer group
+/// given with `-g` resumes from its committed offsets.
 fn unused(group: Option<&str>, offset: Option<&str>, start: Start) -> Option<String> {
     let is_used = matches!(start, Start::Beginning | Start::End);
     let (group, offset) = (group.filter(|_| !is_used)?, offset?);

@@ -83,7 +83,8 @@ pub(super) struct Restore {
     shown: OutputArgs,
 }
 
-/// The arguments that only a restore reads.
+/// The IDs of the `keld restore` arguments that configure a restore, and therefore conflict with
+/// `--list` and `--flush`.
 const RESTORE_OPTIONS: [&str; 15] = [
     "topics",
     "topic",

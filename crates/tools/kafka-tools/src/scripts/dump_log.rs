@@ -3,12 +3,12 @@
 //! It only reads the files, so it works next to a running node and on corrupt files. Corruption is
 //! reported, not repaired.
 
-mod control;
+mod control_records;
 mod decoders;
 mod indexes;
 mod java_json;
 mod json;
-mod log;
+mod log_segment;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 
 use decoders::RecordDecoder;
-pub(super) use log::BatchReader;
+pub(super) use log_segment::BatchReader;
 
 pub(super) const PURPOSE: &str = "This tool helps to parse a log file and dump its contents to \
     the console, useful for debugging a seemingly corrupt log segment.";
@@ -133,7 +133,7 @@ fn dump<'a>(
         terminal.line(format!("Dumping {file}"));
         let path = Path::new(file);
         let outcome = match path.extension().and_then(|suffix| suffix.to_str()) {
-            Some("log" | "checkpoint") => log::dump(terminal, path, choice, &mut findings),
+            Some("log" | "checkpoint") => log_segment::dump(terminal, path, choice, &mut findings),
             Some("index") => indexes::offsets(terminal, path, choice, &mut findings),
             Some("timeindex") => indexes::times(terminal, path, choice, &mut findings),
             Some("snapshot") => indexes::producers(terminal, path),

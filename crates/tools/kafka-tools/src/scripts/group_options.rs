@@ -46,8 +46,8 @@ pub(super) const BY_DURATION: OptionSpec =
 pub(super) const SHIFT_BY: OptionSpec =
     value("shift-by", "count", "Shift offsets by this number, which may be negative.");
 
-/// Returns how many options a group script has in total: the shared ones plus `own` script-specific
-/// ones.
+/// Returns the total number of command-line options of a script such as `kafka-consumer-groups`:
+/// those that all group scripts share, plus the script's `own`.
 pub(super) const fn all(own: usize) -> usize {
     SHARED_SPECS.len() + own
 }

@@ -9,7 +9,7 @@ use keld_types::{BrokerId, DirectoryId, Uuid};
 use keld_wire::messages::DescribeQuorumResponse;
 use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState};
 
-use super::table;
+use super::table_output;
 use crate::options::{CommandSpec, OptionSpec, Options, ShortOption, flag, value};
 use crate::scripts::connection::admin_by_options;
 use keld_ops::arguments::{joined, properties};
@@ -190,7 +190,7 @@ fn print_replication(
     let others = found.current_voters.iter().filter(|voter| voter.replica_id != found.leader_id);
     rows.extend(others.map(|voter| row(voter, "Follower")));
     rows.extend(found.observers.iter().map(|observer| row(observer, "Observer")));
-    table::print(terminal, &rows);
+    table_output::print(terminal, &rows);
     Ok(())
 }
 

@@ -45,7 +45,7 @@ pub(super) struct Resetter<'a> {
     pub(super) kind: Kind,
 }
 
-/// The type of the group whose offsets are reset.
+/// The type of the group whose offsets `--reset-offsets` resets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     Consumers,

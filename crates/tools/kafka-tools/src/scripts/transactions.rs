@@ -10,7 +10,7 @@ use keld_types::{
     TransactionalId,
 };
 
-use super::table;
+use super::table_output;
 use crate::options::{CommandSpec, OptionSpec, Options, ShortOption, value};
 use keld_ops::arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
@@ -154,7 +154,7 @@ async fn list(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outc
             listing.state,
         ]);
     }
-    table::print(terminal, &rows);
+    table_output::print(terminal, &rows);
     Ok(())
 }
 
@@ -198,7 +198,7 @@ async fn describe(terminal: &mut Terminal, admin: &Admin, id: &str, now_ms: i64)
         or_none(found.started_ms.map(|started| now_ms.saturating_sub(started))),
         joined(&found.partitions, ","),
     ]);
-    table::print(terminal, &rows);
+    table_output::print(terminal, &rows);
     Ok(())
 }
 
@@ -247,7 +247,7 @@ async fn describe_producers(terminal: &mut Terminal, admin: &Admin, options: &Op
             or_none(producer.transaction_start.map(Offset::get)),
         ]);
     }
-    table::print(terminal, &rows);
+    table_output::print(terminal, &rows);
     Ok(())
 }
 
@@ -374,7 +374,7 @@ async fn find_hanging(
             (now_ms.saturating_sub(producer.last_timestamp) / 60_000).to_string(),
         ]);
     }
-    table::print(terminal, &rows);
+    table_output::print(terminal, &rows);
     Ok(())
 }
 

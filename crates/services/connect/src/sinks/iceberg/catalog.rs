@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use keld_tables::{Commit, CommitContext, CommitError, ManifestScope, Mode, Table, TableChange};
 
-use super::directory;
+use super::directory_commit;
 use super::rest_catalog::RestTable;
 use super::settings::Settings;
 use super::storage::{CommitOutcome, TableStore};
@@ -54,7 +54,8 @@ impl Catalog {
         self.cached = None;
     }
 
-    /// The version that was loaded last, which may be stale, or else the current one.
+    /// Returns the cached version of the Iceberg table, which may be stale. If none is cached,
+    /// loads the current version.
     pub(super) async fn recent(&mut self) -> Result<Arc<Table>, String> {
         if let Some(table) = &self.cached {
             return Ok(Arc::clone(table));
@@ -67,11 +68,12 @@ impl Catalog {
     pub(super) async fn metadata(&mut self) -> Result<Table, String> {
         match &mut self.rest {
             Some(rest) => rest.current().await,
-            None => directory::current(&self.store).await,
+            None => directory_commit::current(&self.store).await,
         }
     }
 
-    /// The current version, with the manifests that the pipe's mode needs.
+    /// Loads the current version of the Iceberg table, with all manifests in upsert mode and only
+    /// the newest ones in append mode.
     pub(super) async fn current(&mut self) -> Result<Arc<Table>, String> {
         self.current_with(self.scope()).await
     }
@@ -123,7 +125,7 @@ impl Catalog {
     pub(super) async fn update_hint(&self) -> Result<(), String> {
         match self.rest {
             Some(_) => Ok(()),
-            None => directory::update_hint(&self.store).await,
+            None => directory_commit::update_hint(&self.store).await,
         }
     }
 
@@ -165,7 +167,8 @@ impl Catalog {
         result
     }
 
-    /// Writes the manifests of `commit`, and makes one attempt to publish it after `base`.
+    /// Writes the manifest files of `commit`, and makes one attempt to commit it as the Iceberg
+    /// table version that follows `base`.
     pub(super) async fn publish(
         &mut self,
         base: &Table,
@@ -179,7 +182,7 @@ impl Catalog {
         }
         let outcome = match &mut self.rest {
             Some(rest) => rest.commit(base, &table).await?,
-            None => directory::commit(&self.store, &table).await?,
+            None => directory_commit::commit(&self.store, &table).await?,
         };
         match &outcome {
             CommitOutcome::Committed(_) => {
@@ -197,7 +200,7 @@ impl Catalog {
     async fn delete_expired(&self, expired: Vec<String>) -> Result<(), String> {
         if !expired.is_empty()
             && self.rest.is_none()
-            && directory::has_catalog_commits(&self.store).await?
+            && directory_commit::has_catalog_commits(&self.store).await?
         {
             tracing::warn!(
                 table = self.store.location,

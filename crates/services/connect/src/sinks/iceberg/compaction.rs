@@ -17,7 +17,8 @@ pub(super) struct Compactor<'a> {
 }
 
 impl Compactor<'_> {
-    /// Reads the delete files of `table` that the index lacks.
+    /// Reads those position delete files of the Iceberg `table` that are not cached yet, and caches
+    /// them.
     pub(super) async fn load_deletes(&mut self, table: &Table) -> Result<(), String> {
         for file in self.index.update(table)? {
             let projection = PositionDeletes::projection();
@@ -64,7 +65,8 @@ impl Compactor<'_> {
         Ok(())
     }
 
-    /// Rewrites all data files with the schema of `change`, unless another writer interferes.
+    /// Rewrites all data files of the Iceberg table with the new schema in `change`, to widen a
+    /// column. Gives up without an error if another writer has changed the table meanwhile.
     pub(super) async fn replace_columns(&mut self, mut change: TableChange) -> Result<(), String> {
         let table = self.catalog.current_with(ManifestScope::All).await?;
         if table.schema() != change.base.schema() || table.list_path() != change.base.list_path() {

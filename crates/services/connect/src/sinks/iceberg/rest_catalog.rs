@@ -5,7 +5,7 @@ use bytes::Bytes;
 use keld_tables::Table;
 use serde::Serialize;
 
-use super::directory;
+use super::directory_commit;
 use super::rest_client::{RestClient, describe, encode};
 use super::settings::{CatalogSettings, Settings};
 use super::storage::{CommitOutcome, TableStore};
@@ -82,8 +82,8 @@ impl RestTable {
             ("tables", settings.rules.mode.create_request(&self.name, location.as_deref()));
         if let Some(location) = location {
             let store = settings.storage.open(&location).await?;
-            let existing = directory::latest(&store).await?;
-            if existing.is_some() && directory::has_catalog_commits(&store).await? {
+            let existing = directory_commit::latest(&store).await?;
+            if existing.is_some() && directory_commit::has_catalog_commits(&store).await? {
                 // Another node may just have registered it.
                 return self.load().await?.ok_or_else(|| {
                     format!(
@@ -116,20 +116,21 @@ impl RestTable {
         table.ok_or_else(|| self.failed("create", &response) + &namespace_error)
     }
 
-    /// Brings the catalog up to date if a pipe without a catalog wrote newer versions of `table`
-    /// after it was registered. The records in those versions would otherwise be lost, because the
-    /// consumer group has already committed offsets past them.
+    /// Updates the REST catalog if the table's directory has newer metadata versions than the
+    /// catalog's `table`. That happens if a pipe that uses no catalog wrote to the table after it
+    /// was registered. The records in those versions would otherwise be lost, because the consumer
+    /// group has already committed offsets past them.
     pub(super) async fn catch_up(
         &mut self,
         table: &Table,
         store: &TableStore,
         prefix: &str,
     ) -> Result<(), String> {
-        let latest = directory::latest(store).await?;
+        let latest = directory_commit::latest(store).await?;
         let Some(latest) = latest.filter(|latest| latest.is_same_table(table)) else {
             return Ok(());
         };
-        if latest.is_ahead_of(table) && !directory::has_catalog_commits(store).await? {
+        if latest.is_ahead_of(table) && !directory_commit::has_catalog_commits(store).await? {
             if let CommitOutcome::Rejected(reason) = self.commit(table, &latest).await? {
                 return Err(reason);
             }

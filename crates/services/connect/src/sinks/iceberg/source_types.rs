@@ -41,7 +41,8 @@ impl SourceTypes {
     }
 }
 
-/// The field names of the last row in `items`, or none if the `postgres` source did not write it.
+/// Returns the column names of the newest row among the change events `items`. Returns none if the
+/// events do not come from Keld's `postgres` source.
 fn newest_fields(items: &[Item]) -> Vec<String> {
     for bytes in items.iter().rev().filter_map(Item::bytes) {
         let event: Value = serde_json::from_slice(&bytes).unwrap_or_default();

@@ -32,7 +32,8 @@ pub(super) struct TableStore {
 }
 
 impl Storage {
-    /// Checks the setting `sink.location`, if it is set.
+    /// Creates the storage of a pipe's Iceberg tables. Fails if the setting `sink.location` is set
+    /// but invalid or not allowed.
     pub(super) async fn new(
         env: &Env,
         folders: &AllowedDirectories,

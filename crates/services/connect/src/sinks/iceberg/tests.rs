@@ -14,7 +14,7 @@ use keld_types::{Offset, PartitionIndex, TopicPartition};
 
 use super::TableSink;
 use super::catalog::Catalog;
-use super::directory::{self, HINT};
+use super::directory_commit::{self, HINT};
 use super::settings::Settings;
 use super::storage::CommitOutcome;
 use crate::connector_traits::{Batch, Sink as _};
@@ -48,8 +48,9 @@ where
     runtime.block_on(run).expect("the test passes");
 }
 
-/// Prepares a test commit at the time `second`. Instead of writing a row, it sets the table
-/// property `row.SECOND`. The commit retains replaced snapshots for one second.
+/// Builds a test commit whose time is `second` seconds after the epoch. It writes no data, and
+/// instead sets the table property `row.<second>` to stand for a row. Superseded snapshots expire
+/// after one second.
 fn prepare(table: &Arc<Table>, second: i64) -> Commit {
     let mut change = TableChange::new(table).expect("supported");
     change.properties.insert(format!("row.{second}"), String::new());
@@ -73,7 +74,7 @@ async fn assert_rows(writer: &mut Catalog, count: u64) {
     writer.evict();
     let table = writer.current().await.expect("loaded");
     assert_eq!(table.version(), count);
-    assert_eq!(directory::hint(&writer.store).await, Ok(Some(count)));
+    assert_eq!(directory_commit::hint(&writer.store).await, Ok(Some(count)));
     let latest = format!("{}/metadata/latest.metadata.json", table.location());
     assert_eq!(writer.store.get(&latest).await, Ok(table.metadata()));
     for row in 1..=100 {
@@ -100,7 +101,8 @@ fn a_writer_that_stalls_within_a_commit_does_not_roll_the_table_back() {
         append(&mut busy, 2..=9).await;
         let before_check = stalled.publish(&base, prepare(&base, 99)).await;
         assert!(matches!(before_check, Ok(CommitOutcome::Conflict)), "{before_check:?}");
-        let after_check = directory::publish(&stalled.store, &prepare(&base, 100).table).await;
+        let after_check =
+            directory_commit::publish(&stalled.store, &prepare(&base, 100).table).await;
         assert!(matches!(after_check, Ok(CommitOutcome::Unknown)), "{after_check:?}");
         assert!(!path.join(Table::path_of(2)).exists(), "the dead end was removed");
         assert_rows(&mut busy, 9).await;
@@ -114,7 +116,7 @@ fn a_commit_that_conflicts_with_its_own_repetition_is_committed() {
         let Commit { files, table, .. } = prepare(&writer.current().await.expect("loaded"), 2);
         files.iter().for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
         std::fs::write(path.join(Table::path_of(2)), table.metadata()).expect("written");
-        let outcome = directory::publish(&writer.store, &table).await;
+        let outcome = directory_commit::publish(&writer.store, &table).await;
         assert!(matches!(outcome, Ok(CommitOutcome::Committed(_))), "{outcome:?}");
         assert_rows(&mut writer, 2).await;
     });
@@ -167,7 +169,7 @@ fn a_stopping_sink_does_not_commit_a_batch_whose_dead_letters_may_be_unwritten()
         assert_eq!(sink.settle(true).await, Ok(vec![(partition.clone(), Offset::new(1))]));
         sink.write(&batch(1)).await.expect("buffered");
         assert_eq!(sink.settle(true).await, Ok(Vec::new()));
-        assert_eq!(directory::hint(&writer.store).await, Ok(Some(1)));
+        assert_eq!(directory_commit::hint(&writer.store).await, Ok(Some(1)));
     });
 }
 

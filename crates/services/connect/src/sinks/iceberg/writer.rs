@@ -72,8 +72,8 @@ impl TableWriter {
         self.catalog.evict();
     }
 
-    /// Returns the mapping of records to the table's columns, which decides whether a record is
-    /// accepted. It may be based on a stale version of the table.
+    /// Returns the mapping of record fields to the Iceberg table's columns, which is used to check
+    /// whether the table can store a record. It may be based on a stale version of the table.
     pub(super) async fn layout(&mut self) -> Result<Layout, String> {
         Ok(Layout::new(&self.settings.rules, &self.catalog.recent().await?)?)
     }

@@ -60,7 +60,8 @@ pub(super) fn row_item(row: Row, path: &str, now_ns: i64) -> Item {
     Item { timestamp_ms: now_ns.div_euclid(1_000_000), parse_error, ..row.item }
 }
 
-/// The warning for a file that looks like a table or an array, in a pipe without `source.format`.
+/// Returns a warning if a file looks like CSV, TSV or a JSON array, but is read as log lines
+/// because `source.format` is not set.
 pub(super) fn format_hint(path: &str, head: &[u8]) -> Option<String> {
     let format = match &*path.rsplit_once('.')?.1.to_ascii_lowercase() {
         "csv" => "csv",

@@ -36,7 +36,8 @@ pub(super) struct FilePosition {
     head: usize,
     /// The checksum of the file's leading bytes, which detects inode reuse.
     sum: u64,
-    /// The state of the CSV or JSON reader at `end`.
+    /// The state from which the CSV or JSON reader resumes at the stored byte position `end`.
+    /// `None` for a file that is read as log lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rows: Option<RowPosition>,
 }
@@ -131,8 +132,8 @@ impl TailedFile {
         followed
     }
 
-    /// Switches a new file from log lines to CSV or JSON rows. `position` is the one that was
-    /// passed to [`Self::new`].
+    /// Makes a newly tailed file be parsed as CSV or JSON rows instead of log lines. `position` is
+    /// the file's stored read position, the same one that was passed to [`Self::new`].
     pub(super) fn read_rows(&mut self, options: RowOptions, position: Option<&FilePosition>) {
         let resumed = position.filter(|it| it.is_of(&self.head) && it.end == self.end);
         let (checkpoint, skip_until) = match resumed.and_then(|it| it.rows.as_ref()) {
@@ -269,7 +270,8 @@ impl TailedFile {
         }
     }
 
-    /// Flushes a buffered event once the file has been idle for long enough.
+    /// Returns the buffered, possibly unfinished log event if the tailed file has not grown for
+    /// `FLUSH_TIMEOUT`.
     pub(super) fn overdue(&mut self, now: Monotonic) -> Option<TextSegment> {
         if now.saturating_sub(self.grew) < FLUSH_TIMEOUT {
             return None;
@@ -282,7 +284,8 @@ impl TailedFile {
         Some(piece)
     }
 
-    /// Flushes all buffered text, complete or not.
+    /// Removes and returns all text that was read from the file but not emitted yet, even an
+    /// unterminated line or an unfinished multiline event.
     pub(super) fn rest(&mut self) -> impl Iterator<Item = TextSegment> + use<> {
         let last = self.framer.rest();
         let whole = last.and_then(|last| self.aggregator.push(last));

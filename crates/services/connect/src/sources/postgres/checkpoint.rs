@@ -31,7 +31,8 @@ pub(super) struct WalPosition {
     pub(super) at: u64,
     /// How many changes of the partly written PostgreSQL transaction are already in topics.
     pub(super) changes: u64,
-    /// The last fully written transaction that had changes. Earlier releases did not store it.
+    /// The last PostgreSQL transaction that had changes and was fully written to topics. Earlier
+    /// Keld releases did not store it.
     #[serde(default)]
     pub(super) last: Option<Commit>,
 }
@@ -109,11 +110,12 @@ pub(super) struct Checkpoint<'a> {
     pub(super) snapshot_error: String,
     /// Whether this run of the pipe has written rows of a snapshot.
     pub(super) has_snapshot_rows: bool,
-    /// Why the position was discarded, for the pipe's status.
+    /// Why the stored WAL position was discarded, if it was. The pipe's status shows it as a
+    /// warning.
     pub(super) reset_warning: Option<String>,
     /// A warning for the pipe's status while the replication stream is silent.
     pub(super) stall_warning: Option<String>,
-    /// The stored description of each captured table, by topic.
+    /// The stored name and columns of each captured PostgreSQL table, by topic.
     tables: BTreeMap<String, CapturedTable>,
     /// Updates to the table descriptions in `tables` that are not stored yet. They are committed
     /// together with the next change records.

@@ -85,8 +85,9 @@ impl OwnedObjects {
         }
     }
 
-    /// Drops the objects once the deleted pipe has stopped. Returns the publication that is kept
-    /// because the pipe did not create it, if there is one.
+    /// Waits until the deleted pipe has stopped, then drops its replication slot and its other
+    /// PostgreSQL objects. A publication that the pipe did not create is kept, and its name is
+    /// returned.
     pub(crate) async fn drop_all(
         &self,
         env: &Env,

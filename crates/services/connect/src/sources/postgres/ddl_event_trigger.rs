@@ -1,11 +1,14 @@
-//! The event trigger that keeps the full publication safe within the application's own DDL transactions.
+//! The PostgreSQL event trigger that updates a pipe's publication of updates and deletes inside the
+//! application's own DDL transactions. PostgreSQL rejects `UPDATE` and `DELETE` on a table in that
+//! publication that has no replica identity.
 //!
-//! It removes a table from the publication when the table loses its replica identity, so the next `UPDATE`
-//! works even in the same transaction, and even while the pipe is stopped. It adds a table that gains an
-//! identity while it is empty, so that no change of a new table is missed. Tables with rows need a
-//! snapshot, and are left to the pipe.
+//! The trigger removes a table from the publication when the table loses its replica identity, so
+//! the next `UPDATE` works even in the same transaction, and even while the pipe is stopped. It
+//! adds a table that gains an identity while it is empty, so that no change of a new table is
+//! missed. Tables with rows need a snapshot, and are left to the pipe.
 //!
-//! The trigger never fails a statement: it turns its own errors into warnings. Only a superuser can create it.
+//! The trigger never fails a statement: it turns its own errors into warnings. Only a superuser can
+//! create it.
 
 use keld_pipes::postgres::{literal, quoted};
 

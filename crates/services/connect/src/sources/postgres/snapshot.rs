@@ -27,7 +27,7 @@ pub(super) struct SnapshotReader<'a> {
     pub(super) config: &'a PgConfig,
     pub(super) changes: &'a PgOutputDecoder,
     pub(super) publications: &'a Publications,
-    /// The name of the exported snapshot.
+    /// The ID of the exported PostgreSQL snapshot from which the tables are read.
     pub(super) snapshot: &'a str,
 }
 

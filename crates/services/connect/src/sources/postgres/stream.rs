@@ -18,8 +18,8 @@ use crate::postgres::{CopyData, PgConnection};
 const TICK_MIN: Duration = Duration::from_secs(1);
 const TICK_MAX: Duration = Duration::from_secs(10);
 
-/// The source waits this many times as long as its last update of the PostgreSQL publications took
-/// before it updates them again. The wait is clamped to `TICK_MIN` and `TICK_MAX`.
+/// The interval between two updates of the pipe's PostgreSQL publications, as a multiple of the
+/// time that the last update took. The interval is clamped to `TICK_MIN` and `TICK_MAX`.
 const TICK_FACTOR: u32 = 20;
 
 /// After this time without a message, the pipe's status reports a silent stream. That is not an
@@ -88,11 +88,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Returns the last PostgreSQL transaction that was written to topics, if the slot's confirmed
-    /// LSN does not cover it.
+    /// Returns the last PostgreSQL transaction that was written to topics, if the replication
+    /// slot's confirmed LSN is still before it.
     ///
-    /// There are two causes. If the server crashed, it can send that transaction again. If it was
-    /// restored from a copy of its files, it has reused the LSNs and cannot.
+    /// That happens after a server crash or after a restore from a copy of the server's files.
+    /// After a crash, the server can send the transaction again. After a restore it cannot, because
+    /// it has reused the LSNs.
     async fn unconfirmed_commit(
         &mut self,
         position: WalPosition,
@@ -101,7 +102,8 @@ impl Session<'_> {
         Ok(position.last.filter(|last| last.lsn >= confirmed.max(self.checkpoint.split_lsn)))
     }
 
-    /// Discards the position, so that the pipe takes a snapshot when it restarts.
+    /// Handles a database that was restored to an earlier state: discards the stored WAL position
+    /// and returns an error, so that the pipe restarts with a new snapshot.
     async fn restart_after_restore(&mut self) -> Result<bool, String> {
         self.checkpoint.reset(RESTORED).await?;
         Err(format!("{RESTORED}: restarting with a new snapshot"))

@@ -58,9 +58,9 @@ impl Reading<'_> {
         self.receiving.write(&kept, None, print).await
     }
 
-    /// Reads the last `length` offsets of the range that is still unread in each partition of
-    /// `open`. Matching records are collected in `kept`, which needs to retain only the newest
-    /// `count`.
+    /// Takes one step backwards for `keld consume --last`: reads the newest `length` unread offsets
+    /// of each partition in `open`. Matching records are added to `kept`, of which only the newest
+    /// `count` must be retained.
     async fn read_stretch(
         &mut self,
         open: &mut BTreeMap<TopicPartition, Left>,

@@ -8,7 +8,8 @@ use keld_ops::command_error::Failure;
 use keld_ops::json_record;
 use keld_ops::kcat_format::unescape;
 
-/// The line parser, with statistics for warnings.
+/// Parses the input lines of `keld produce` into records, and counts the lines that deserve a
+/// warning.
 #[derive(Debug)]
 pub(super) struct Records<'a> {
     verb: &'a Produce,

@@ -106,7 +106,8 @@ impl RowArgs {
         }))
     }
 
-    /// The hint for input that is read as lines by default, but looks like a table or an array.
+    /// Returns a hint to use `--format` if input that is read as plain lines looks like CSV, TSV or
+    /// a JSON array.
     pub(super) fn hint(&self, file: Option<&str>, first_line: &[u8]) -> Option<String> {
         let extension =
             file.and_then(|file| file.rsplit_once('.')).map(|(_, it)| it.to_lowercase());
@@ -152,7 +153,8 @@ pub(super) async fn schema(
     Ok(Some(schema))
 }
 
-/// How many rows have some property, and the line of the first.
+/// Counts the input rows to which one warning applies, and remembers the line number of the first
+/// such row.
 #[derive(Default)]
 struct Occurrences(Option<(u64, u64)>);
 
@@ -307,7 +309,8 @@ fn advice(error: &RowError) -> &'static str {
     }
 }
 
-/// Creates the reader for an input that starts with `head`.
+/// Creates a CSV or JSON row reader. `head` holds the first bytes of the input, from which the text
+/// encoding is detected.
 fn open(options: RowOptions, head: &[u8]) -> Result<RowReader, Failure> {
     if let Err(error @ InvalidText::Other(_)) = Text::decode(head.to_vec()) {
         return Err(Failure::failed(error.to_string()).with_hint("save it as CSV or JSON in UTF-8"));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use keld_record::{RecordBatch, decrement_sequence};
 
-use super::log::BatchReader;
+use super::log_segment::BatchReader;
 use super::{DumpOptions, Findings, absolute, base_offset};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;

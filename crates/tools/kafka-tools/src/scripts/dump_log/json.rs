@@ -7,7 +7,7 @@ use bytes::Bytes;
 use keld_record::Record;
 use serde_json::{Map, Value, json};
 
-use super::log::{BatchReader, batch_line};
+use super::log_segment::{BatchReader, batch_line};
 use super::{DumpOptions, dump};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;

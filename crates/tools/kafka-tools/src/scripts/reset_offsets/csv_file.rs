@@ -57,8 +57,8 @@ pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<
     Ok(plan)
 }
 
-/// Splits CSV text into rows, each with the number of its first line. A row that starts with a
-/// quote can have line breaks inside quotes, because a group name can.
+/// Splits CSV text into rows, each with the number of its first line. A line break inside quotes
+/// does not end a row that starts with a quote, because a group name may contain line breaks.
 fn rows(text: &str) -> Vec<(usize, &str)> {
     let (mut found, mut start, mut is_quoted) = (Vec::new(), 0, false);
     let (mut first_line, mut line) = (1, 1);

@@ -133,7 +133,7 @@ pub(in crate::scripts) async fn run(
     Ok(closed?)
 }
 
-/// Reports consumed records and returns the offsets to commit.
+/// Prints JSON events for the consumed `records`, and returns the offsets to commit.
 fn received(
     terminal: &mut Terminal,
     env: &Env,

@@ -10,7 +10,7 @@ use keld_types::base64;
 use serde_json::Value;
 
 use crate::decimal;
-use crate::schema::{ColumnType, Field, PRECISION_MAX, is_free};
+use crate::iceberg_schema::{ColumnType, Field, PRECISION_MAX, is_free};
 
 /// Values that are nested deeper than this are stored as JSON text.
 pub(crate) const DEPTH_MAX: usize = 8;
@@ -105,8 +105,9 @@ impl TypeHint {
         }
     }
 
-    /// The types of the change events of a PostgreSQL table. Only `numeric(P,S)` is declared: an
-    /// unconstrained `numeric` can exceed every Iceberg decimal.
+    /// Builds the type hints for the Debezium change events of a PostgreSQL table with these
+    /// `columns`. Only `numeric(P,S)` columns get a hint, because an unconstrained `numeric` can
+    /// exceed every Iceberg decimal.
     pub fn of_change_events(columns: &[Column]) -> Self {
         let field = |column: &Column| {
             let (precision, scale) = column.of.precision_and_scale()?;
@@ -153,7 +154,7 @@ impl TypeHint {
         })
     }
 
-    /// The declared type of a struct's field.
+    /// Returns the declared type of the field `name`, if this is a struct type with such a field.
     pub(crate) fn field(&self, name: &str) -> Option<&Arc<Self>> {
         let Shape::Struct(fields) = &self.0 else { return None };
         fields.iter().find(|(known, _)| known == name).map(|(_, hint)| hint)
@@ -178,7 +179,7 @@ impl TypeHint {
         matches!(self.0, Shape::Primitive(ColumnType::Double, _))
     }
 
-    /// The column type, without field IDs.
+    /// Converts this declared type to an Iceberg column type. Nested fields have no field IDs yet.
     pub(crate) fn column_type(&self) -> ColumnType {
         self.nested_type(0)
     }
@@ -235,14 +236,16 @@ impl TypeHint {
     }
 }
 
-/// A binary decimal. It is stored as text if it has more digits than an Iceberg decimal.
+/// Returns the type hint for a decimal that is encoded as bytes. Its column is a string if the
+/// precision exceeds that of an Iceberg decimal.
 fn binary_decimal(precision: Option<i64>, scale: i64, is_latin1: bool) -> TypeHint {
     let kind = ColumnType::decimal(precision.unwrap_or(PRECISION_MAX.into()), scale);
     let encoding = Encoding::Decimal { scale: Some(scale), is_latin1 };
     TypeHint(Shape::Primitive(kind.unwrap_or(ColumnType::String), encoding))
 }
 
-/// The type of a logical type of Kafka Connect or Debezium.
+/// Maps the name of a Kafka Connect or Debezium logical type, such as `io.debezium.time.MicroTime`,
+/// to its Iceberg type and JSON encoding.
 fn of_connect_name(name: &str, is_latin1: bool) -> Option<TypeHint> {
     let prefixes = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."];
     let (kind, encoding) = match prefixes.iter().find_map(|prefix| name.strip_prefix(prefix))? {

@@ -12,7 +12,8 @@ pub(crate) const PRECISION_MAX: u8 = 38;
 /// An Iceberg type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ColumnType {
-    /// The type of a new field that has had no value yet. It is never committed.
+    /// A placeholder type for a new field that has had only nulls so far. It never appears in a
+    /// committed schema.
     Unknown,
     Boolean,
     Int,

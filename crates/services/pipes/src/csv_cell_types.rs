@@ -14,7 +14,8 @@ use crate::pipe_record::DecimalMark;
 /// How many `$ref`, `anyOf` and `oneOf` of a JSON Schema are followed for one column.
 const SUBSCHEMAS_MAX: usize = 32;
 
-/// A type that a column accepts. A cell gets the first that fits, in this order.
+/// A type that the schema allows for a CSV column. A cell is converted to the first allowed type
+/// that fits it, in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum CellType {
     Null,
@@ -35,7 +36,8 @@ pub(crate) enum CellType {
     Nested,
 }
 
-/// The types of the field `name` of an Avro record.
+/// Returns the types to which a CSV cell may be converted for the field `name` of an Avro record
+/// schema.
 pub(crate) fn of_avro(schema: &AvroSchema, name: &str) -> Vec<CellType> {
     let Kind::Record(_, record) = &schema.get(schema.root()).kind else { return Vec::new() };
     let Some(field) = record.fields.iter().find(|it| it.name == name) else { return Vec::new() };
@@ -67,7 +69,8 @@ pub(crate) fn of_avro(schema: &AvroSchema, name: &str) -> Vec<CellType> {
     }
 }
 
-/// The types of the property `name` of the JSON Schema `root`.
+/// Returns the types to which a CSV cell may be converted for the property `name` of the JSON
+/// Schema `root`.
 pub(crate) fn of_json_schema(root: &Value, name: &str) -> Vec<CellType> {
     let (mut types, mut pending) = (Vec::new(), vec![&root["properties"][name]]);
     for _ in 0..SUBSCHEMAS_MAX {
@@ -89,7 +92,8 @@ pub(crate) fn of_json_schema(root: &Value, name: &str) -> Vec<CellType> {
     types
 }
 
-/// The types of the field `name` of a Protobuf message, found by encoding sample values.
+/// Returns the types to which a CSV cell may be converted for the field `name` of a Protobuf
+/// message. They are found by trying to encode a sample value of each type.
 pub(crate) fn of_protobuf(schema: &ProtobufSchema, name: &str) -> Vec<CellType> {
     let accepts = |value: &Json| {
         schema.write(&Json::Object(Object::from_iter([(name.to_owned(), value.clone())]))).is_ok()

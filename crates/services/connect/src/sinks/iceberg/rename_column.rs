@@ -30,7 +30,7 @@ pub struct RenamedColumn {
     pub table: String,
     /// The column's new name.
     pub column: String,
-    /// False if the column already had that name.
+    /// Whether the column was renamed. False if it already had the new name.
     pub changed: bool,
 }
 

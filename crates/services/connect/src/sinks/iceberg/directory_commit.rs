@@ -98,7 +98,8 @@ pub(super) async fn update_hint(store: &TableStore) -> Result<(), String> {
     }
 }
 
-/// Publishes `table` as the next version, unless that number is taken.
+/// Commits `table` by writing the Iceberg table's next metadata file. Reports a conflict if another
+/// writer has already used that version number.
 pub(super) async fn commit(store: &TableStore, table: &Table) -> Result<CommitOutcome, String> {
     if latest_version(store).await? + 1 != table.version() {
         return Ok(CommitOutcome::Conflict);

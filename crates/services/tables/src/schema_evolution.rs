@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::datum::{Datum, has_json_form, microseconds};
 use crate::decimal;
-use crate::schema::{ColumnType, Field, PRECISION_MAX, Schema, is_free};
-use crate::schema_types::{DEPTH_MAX, Encoding, TypeHint};
+use crate::iceberg_schema::{ColumnType, Field, PRECISION_MAX, Schema, is_free};
+use crate::type_hints::{DEPTH_MAX, Encoding, TypeHint};
 
 /// The maximum number of primitive fields in a table, since each costs memory and time in every data
 /// file. Further fields are stored together in the column `_other`.
@@ -49,8 +49,8 @@ pub(crate) fn fits(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) ->
 }
 
 impl Inference {
-    /// Widens the column type `kind` until it can store `value`. The new type may not fit values
-    /// that were seen earlier, so those may need another pass.
+    /// Widens the column type `kind` until it can store `value`. Values that fit the old type may
+    /// not fit the new one, so the caller may have to check earlier values again.
     pub(crate) fn adapt(
         self,
         kind: &mut ColumnType,
@@ -154,8 +154,9 @@ pub(crate) fn cost(old: &ColumnType, new: &ColumnType) -> WideningCost {
     }
 }
 
-/// Changes to `string` each part of the type `new` whose change from `old` requires rewriting data
-/// files, because a string column accepts every value.
+/// Compares a column's `old` and `new` types, including nested fields. Wherever the type change is
+/// more than an Iceberg metadata update, sets the type in `new` to `string`, which can store every
+/// value.
 pub(crate) fn fall_back_to_text(old: &ColumnType, new: &mut ColumnType) {
     if old.is_same_container(new) {
         for (old, new) in old.children().iter().zip(new.children_mut()) {
@@ -210,8 +211,8 @@ fn remove_ambiguous(fields: &mut Vec<Field>, prefix: &str, taken: &mut BTreeSet<
     fields.retain_mut(|field| field.kind != ColumnType::Unknown && resolve(field, prefix, taken));
 }
 
-/// Claims the name of a new field, and chooses types for empty arrays and objects. Returns false if
-/// the name is taken.
+/// Adds the full dotted name of a new field to `taken`, and picks a type for the field if it has
+/// held only empty arrays or objects. Returns false if the name was already in `taken`.
 fn resolve(field: &mut Field, prefix: &str, taken: &mut BTreeSet<String>) -> bool {
     let name = full_name(prefix, field);
     if field.id == 0 && !taken.insert(name.clone()) {

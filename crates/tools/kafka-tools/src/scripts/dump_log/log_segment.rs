@@ -10,7 +10,7 @@ use keld_record::{
     increment_sequence,
 };
 
-use super::{DumpOptions, Findings, absolute, base_offset, control};
+use super::{DumpOptions, Findings, absolute, base_offset, control_records};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 
@@ -232,7 +232,7 @@ fn record_line(
             line.extend_from_slice(more.as_bytes());
         }
         if header.is_control() {
-            line.extend_from_slice(control::describe(record).as_bytes());
+            line.extend_from_slice(control_records::describe(record).as_bytes());
         }
     }
     if choice.contents && !header.is_control() {
