@@ -258,9 +258,10 @@ impl Controller {
         Ok(())
     }
 
-    /// Adds records that mark the single-replica partitions led by `leader` as recovered from an
-    /// unclean election, since they have no other replica to recover from. Leaders of other
-    /// partitions report their recovery with AlterPartition.
+    /// Adds metadata records that set the leader recovery state to `RECOVERED` for each
+    /// single-replica partition that `leader` leads. After an unclean election, such a partition
+    /// has no other replica to recover from. Leaders of other partitions report their recovery with
+    /// AlterPartition.
     pub(crate) fn end_recovery(
         image: &ClusterImage,
         leader: BrokerId,

@@ -181,7 +181,7 @@ pub struct ProducerIdBlock {
 pub enum Reply {
     /// The command succeeded and has no result.
     Done,
-    /// The whole command failed.
+    /// The whole controller command failed with this error.
     Refused(ApiError),
     /// The CreateTopics response.
     CreateTopics(wire::CreateTopicsResponse),

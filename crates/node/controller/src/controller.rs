@@ -57,7 +57,8 @@ impl Controller {
         self.own_config.as_deref()
     }
 
-    /// The static configuration overlaid with the image's dynamic broker configs.
+    /// Returns this node's configuration: its static configs, overridden by the dynamic broker
+    /// configs in the cluster metadata `image`.
     pub(crate) fn layers_of(&self, image: &ClusterImage) -> Cow<'_, BrokerLayers> {
         let default = image.config(&ConfigResource::broker_default());
         let own = image.config(&ConfigResource::broker(self.node_id));

@@ -205,9 +205,9 @@ fn elect(
     Ok(())
 }
 
-/// Elects as leader a replica whose log directory is lost. The replica starts over in another
-/// directory, with any copy found there or else an empty log. Only an explicitly requested unclean
-/// election does this.
+/// Elects a leader whose log directory has failed, as a last resort. Its replica is moved to
+/// another directory, and starts from any copy found there or else from an empty log. Only an
+/// explicitly requested unclean election does this.
 fn elect_with_lost_directory(
     image: &ClusterImage,
     subject: PartitionContext<'_>,

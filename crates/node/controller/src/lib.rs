@@ -2,7 +2,7 @@
 //! and a reply.
 //!
 //! [`Controller::decide`] reads a [`ClusterImage`](keld_metadata::ClusterImage) and never changes
-//! it. The quorum driver appends the records to the metadata log as one batch, and sends the reply
+//! it. The caller appends the records to the metadata log as one batch, and sends the reply
 //! once they are committed and applied. Validation and error messages match Apache Kafka 4.4.0.
 //!
 //! Broker heartbeat sessions are kept in memory only and reset by [`Command::Activate`].
@@ -18,12 +18,12 @@ mod configs;
 mod controller;
 mod create_topics;
 mod delegation_tokens;
-mod directories;
 mod dispatch;
 mod elections;
 mod features;
 mod heartbeat;
 mod link_kerberos;
+mod log_directories;
 mod mirrors;
 mod partition_change;
 mod partitions;

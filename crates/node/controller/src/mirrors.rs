@@ -1,7 +1,9 @@
-//! Metadata changes that accompany marking a topic as a mirror (`docs/design/links.md`).
+//! The metadata changes that turn a topic into a mirror, a copy of a topic in another (source)
+//! cluster. See `docs/design/links.md`.
 //!
-//! The topic's leader epochs rise above the source's, and the cluster moves to a producer id range
-//! that the source does not use. Removing `keld.mirror.link` removes the other mirror options too.
+//! The topic's leader epochs are raised above those of the source topic. This cluster also switches
+//! to a range of producer IDs that the source does not use. Removing the config `keld.mirror.link`
+//! removes the other mirror configs too.
 
 use crate::api_error::ApiError;
 use crate::command::Decision;
@@ -16,24 +18,26 @@ use keld_metadata::{
 use keld_types::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicName};
 use keld_wire::metadata_records::{ConfigRecord, ProducerIdsRecord};
 
-/// The size of the producer ID range of a cluster that has or had a mirror topic. It is also the
-/// lowest ID in any such range.
+/// The size (2^32) of the producer ID range that a cluster reserves once it mirrors a topic from
+/// another cluster. The lowest such range also starts at this ID.
 ///
-/// Each such cluster allocates from a range of its own, so that its producer IDs do not collide
-/// with those in mirrored records. A cluster without mirrors never reaches this ID.
+/// Each mirroring cluster allocates from a range of its own, so that its producer IDs do not
+/// collide with those in mirrored records. A cluster without mirrors never reaches this ID.
 pub const MIRRORS_PRODUCER_IDS: i64 = 1 << 32;
-/// The number of producer id ranges available to clusters with mirror topics. Ids stay below 2^53,
-/// so every language represents them exactly.
+/// The number of producer ID ranges. A cluster that mirrors topics picks one range for its own
+/// producers, so that their IDs do not collide with those in mirrored records. All IDs stay below
+/// 2^53, so every language represents them exactly.
 const RANGES: i64 = 1 << 20;
 
-/// The lowest leader epoch that a topic's partitions may have, from its `keld.mirror.epoch` config.
+/// The lowest leader epoch that a topic's partitions may have. It comes from the
+/// `keld.mirror.epoch` config, which is set on topics that mirror another cluster.
 pub(crate) fn epoch_min(configs: &ConfigMap) -> LeaderEpoch {
     MirrorOptions::of(Some(configs)).epoch_min
 }
 
-/// Returns the initial leader epoch for partitions that are added to a topic. A former mirror topic
-/// uses only leader epochs that its source cluster never uses. Without that rule, both clusters
-/// could write to a new partition in the same epoch.
+/// Returns the initial leader epoch for partitions that are added to `topic`. It is normally 0. If
+/// the topic is or was a mirror of another cluster's topic, it is a high epoch that the other
+/// cluster never uses. Otherwise both clusters could write to the new partition in the same epoch.
 pub(crate) fn epoch_of_more(configs: &ConfigMap, topic: &TopicImage) -> LeaderEpoch {
     let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
     let highest = epochs.max().filter(|epoch| has_epochs_of_mirrors(*epoch));
@@ -71,8 +75,9 @@ pub(crate) fn mirror_records(
     more
 }
 
-/// Builds the records that delete a topic's remaining mirror configs (source topic id and epoch)
-/// when the record `unlink` removes its `keld.mirror.link`.
+/// Builds the metadata records that finish turning a mirror topic into an ordinary one. `unlink` is
+/// the record that removes the topic's `keld.mirror.link` config. The new records delete its other
+/// mirror configs, the source topic ID and the epoch.
 fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<VersionedRecord> {
     let stored = image.config(&ConfigResource::topic(&*unlink.resource_name));
     let is_stored = |name: &&str| stored.is_some_and(|stored| stored.contains_key(*name));
@@ -83,11 +88,12 @@ fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<Versio
     [MIRROR_SOURCE_ID, MIRROR_EPOCH].into_iter().filter(is_stored).map(remove).collect()
 }
 
-/// Replaces `decision` with an error if its records change a cluster link or a mirror topic.
+/// Replaces `decision` with an authorization error if its metadata records change a cluster link or
+/// a mirror topic.
 ///
-/// The controller must check this itself, because AlterConfigs removes every config that the
-/// request omits. The broker authorizes the request against committed metadata, which lacks a link
-/// or mirror that is being created at the same moment.
+/// The broker cannot do this check alone. It authorizes the request against committed metadata,
+/// which lacks a link or mirror that is being created at the same moment. AlterConfigs removes
+/// every config that the request omits, so it would remove that link or mirror.
 pub(crate) fn refuse_link_changes(image: &ClusterImage, decision: Decision) -> Decision {
     let changes_link = |record: &VersionedRecord| {
         let MetadataRecord::Config(config) = &record.record else { return false };
@@ -119,9 +125,9 @@ fn raised(image: &ClusterImage, topic: &TopicImage, epoch: LeaderEpoch) -> Vec<V
     .collect()
 }
 
-/// Builds the record that moves this cluster's next producer id into a range of its own, away from
-/// the ids in mirrored records. A hash of the brokers' random incarnation ids selects the range.
-/// Returns `None` if the cluster already has one.
+/// Builds the metadata record that gives this cluster a range of producer IDs of its own, so that
+/// new IDs do not collide with those in mirrored records. A hash of the brokers' random incarnation
+/// IDs selects the range. Returns `None` if the cluster already has such a range.
 fn own_producer_ids(image: &ClusterImage) -> Option<VersionedRecord> {
     if image.next_producer_id >= MIRRORS_PRODUCER_IDS {
         return None;

@@ -71,8 +71,9 @@ pub(crate) struct PartitionChange<'a> {
 }
 
 impl<'a> PartitionChange<'a> {
-    /// Creates a partition change whose target is the partition's current state. Unless modified,
-    /// it only replaces a leader that is no longer eligible.
+    /// Creates a partition change that keeps the partition's current replicas and ISR until the
+    /// caller sets other ones. Applied as it is, it only replaces a leader that is no longer
+    /// eligible.
     pub(crate) fn new(subject: PartitionContext<'a>, election: Election) -> Self {
         let partition = subject.partition;
         Self {

@@ -54,7 +54,7 @@ fn is_usable(broker: &BrokerRegistration) -> bool {
     broker.directories.is_empty() || broker.directories.iter().any(|id| !cordoned.contains(id))
 }
 
-/// The brokers that `keld cluster drain` has marked.
+/// The brokers that `keld cluster drain` has marked to be emptied of replicas.
 fn drained_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
     let defaults = image.config(&ConfigResource::broker_default());
     let listed = defaults.and_then(|options| options.get(BalancerConfig::DRAINED));
@@ -62,9 +62,10 @@ fn drained_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
     ids.filter_map(|id| id.trim().parse().ok()).map(BrokerId::new).collect()
 }
 
-/// Stripes partitions over racks and brokers like Kafka's `StripedReplicaPlacer`. Each partition
-/// starts one rack and one broker further, from a start chosen by `seed`. Its replicas span as many
-/// racks as possible. The first replica is on an unfenced broker, and fenced brokers come last.
+/// Places the replicas of new partitions round-robin over racks and brokers, like Kafka's
+/// `StripedReplicaPlacer`. `seed` picks the first rack and broker, and each further partition
+/// starts at the next ones. A partition's replicas span as many racks as possible. Its first
+/// replica is on an unfenced broker, and fenced brokers come last.
 pub(crate) fn place(
     image: &ClusterImage,
     partitions: usize,
@@ -164,8 +165,8 @@ struct Racks {
     racks: Vec<Rack>,
     total: usize,
     unfenced: usize,
-    /// The number of partitions placed so far. It identifies the partition that is currently being
-    /// placed.
+    /// The number of partitions whose replicas have been placed so far. It serves as the sequence
+    /// number of the partition that is being placed now.
     epoch: usize,
     /// The index of the rack that gets the first replica of the next partition to be placed.
     offset: usize,

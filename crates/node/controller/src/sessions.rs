@@ -25,7 +25,8 @@ struct Session {
     metadata_offset: Offset,
     /// The log offset of the broker's registration record.
     registered_at: Offset,
-    /// The offset of the records that moved the broker's leaderships in a controlled shutdown.
+    /// The metadata log offset of the last record that moved the broker's partition leaderships to
+    /// other brokers. Set only during a controlled shutdown.
     shutdown_offset: Option<Offset>,
     /// Whether the broker has sent no heartbeat since its connection broke or this controller
     /// became active.
@@ -178,8 +179,9 @@ impl BrokerSessions {
         session.shutdown_offset
     }
 
-    /// The lowest metadata log offset that any active broker has reported, or `None` if no broker
-    /// is active.
+    /// Returns how far the slowest active broker has replicated the metadata log, as the offset
+    /// from its last heartbeat. Fenced brokers and those in controlled shutdown do not count.
+    /// Returns `None` if no broker is active.
     pub(crate) fn lowest_active_offset(&self, image: &ClusterImage) -> Option<Offset> {
         let active = self.brokers.iter().filter(|(id, session)| {
             session.shutdown_offset.is_none()

@@ -107,8 +107,8 @@ pub trait Cluster: Debug + Send + Sync {
     /// The effective configs of a streams group.
     fn streams_settings(&self, group: &str) -> StreamsSettings;
 
-    /// The value of the topic's `keld.mirror.epoch` config while a cluster link mirrors the topic
-    /// from another cluster, or else `None`.
+    /// The minimum leader epoch (`keld.mirror.epoch`) of a topic that a cluster link is mirroring
+    /// from another cluster. `None` for any other topic.
     fn mirror_epoch(&self, _topic: &TopicName) -> Option<LeaderEpoch> {
         None
     }

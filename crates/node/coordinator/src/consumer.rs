@@ -15,10 +15,10 @@ mod classic_protocol_codec;
 mod commit_validation;
 mod describe;
 mod epoch_update;
-mod fence;
 mod heartbeat;
 mod member;
 mod member_index;
+mod member_removal;
 mod members_after_request;
 mod migration;
 mod reconcile;
@@ -69,20 +69,21 @@ pub(crate) struct ConsumerGroup {
     last_offset: Option<Offset>,
 }
 
-/// The versions of the cluster's topic metadata that a consumer group's subscriptions were last
-/// checked against for changes. They are kept in memory only, so a new coordinator repeats the
-/// check.
+/// Remembers which versions of the cluster's topic metadata a consumer group has already checked
+/// for changes to its subscribed topics. This is kept in memory only, so a new coordinator repeats
+/// the check.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckedVersions {
-    /// The version of the cluster's topic metadata (`Cluster::topics_version`) whose changes the
-    /// group's epoch already reflects.
+    /// The latest version of the cluster's topic metadata (`Cluster::topics_version`) that the
+    /// group has checked for changes to its subscribed topics. The group epoch is up to date as of
+    /// that version.
     pub(crate) topics: Option<i64>,
     /// The version of the topic metadata against which the group's regex subscriptions were last
     /// resolved, and the time of that resolution in Unix milliseconds.
     pub(crate) patterns: Option<(i64, i64)>,
-    /// The topic metadata version and the time (Unix milliseconds) at which the group's regex
-    /// subscriptions were found to match a different set of topics than before. The records that
-    /// store the new matches may not have been appended to the log.
+    /// When the group's regex subscriptions were last found to match different topics than before,
+    /// as the topic metadata version and Unix milliseconds. The new matches are not necessarily in
+    /// the log, because the append may have failed.
     pub(crate) changed_patterns: Option<(i64, i64)>,
 }
 

@@ -2,10 +2,10 @@
 //!
 //! A [`GroupShard`] is the state of one partition of `__consumer_offsets`. It takes requests,
 //! timers and metadata changes with the current time, and returns a [`Step`] of replies to send and
-//! records to append. The broker's driver reports where the records were appended and later that
-//! they are committed. Only then are the replies that depend on them released.
+//! records to append. The broker reports where the records were appended and later that they are
+//! committed. Only then are the replies that depend on them released.
 //!
-//! The driver uses a shard through the [`CoordinatorMachine`] trait, which all three coordinators implement.
+//! The broker calls each of the three coordinators through the [`CoordinatorMachine`] trait.
 //!
 //! Persistent state changes only by applying records, so a restart reaches the same state.
 

@@ -1,15 +1,17 @@
-//! The origin of a committed offset on a mirror topic, and how it is stored.
+//! Records whether a client or a cluster link committed a consumer offset on a mirror topic. A
+//! mirror topic is one that a cluster link copies from another cluster.
 //!
-//! The origin is a tagged field of `OffsetCommitValue` version 4, so it is written atomically with
-//! the offset. Apache Kafka skips tags that it does not know. Offsets of ordinary topics have no tag.
+//! This origin is a tagged field of `OffsetCommitValue` version 4, so it is written atomically with
+//! the offset. Apache Kafka skips tags that it does not know. Offsets of ordinary topics have no
+//! tag.
 
 use bytes::Bytes;
 use keld_types::LeaderEpoch;
 use keld_wire::TaggedFields;
 
-/// The tag number of the tagged field in an offset commit record that says who committed the
-/// offset. For a client's commit, the field's int32 value is the topic's `keld.mirror.epoch`
-/// config. For a cluster link's commit, it is [`COPIED`]. The number is far above Kafka's own tags.
+/// The tag number of the offset commit record's tagged field that says who committed the offset.
+/// The field is an int32. It holds the topic's `keld.mirror.epoch` config if a client committed, or
+/// [`COPIED`] if a cluster link copied the offset. The tag number is far above Kafka's own tags.
 const ORIGIN_TAG: u32 = 10_000;
 /// The tag number of the tagged field in an offset commit record that holds the offset's expiry
 /// time as an int64. Old clients can request such a time, but version 4 of the record has no field
@@ -26,8 +28,8 @@ pub enum OffsetOrigin {
     Unmarked,
     /// A cluster link copied the offset from the source cluster.
     Copied,
-    /// A client committed the offset while a cluster link mirrored the topic. Holds the topic's
-    /// `keld.mirror.epoch` config at that time.
+    /// A client committed the offset while the topic was a mirror of another cluster's topic. Holds
+    /// the mirror's minimum leader epoch (`keld.mirror.epoch`) at that time.
     OnMirror(LeaderEpoch),
 }
 

@@ -5,21 +5,21 @@
 //! records are committed ([`GroupShard::committed`]). Reads wait for all earlier appends, so
 //! clients never see state that could still be lost.
 
-mod apply;
+mod apply_records;
+mod consumer_lag;
 mod consumers;
 mod expiry;
 mod groups;
 mod mirror_offsets;
 mod offsets;
-mod positions;
 mod shares;
 #[cfg(test)]
 mod state_dump;
 mod streams;
 mod transactions;
 
+pub use consumer_lag::{GroupPositions, TopicPositions};
 pub use mirror_offsets::StoredOffset;
-pub use positions::{GroupPositions, TopicPositions};
 pub use shares::{ShareGroupResponse, ShareOffsetDeletion, SharedTopic};
 pub use transactions::StagedOffsets;
 

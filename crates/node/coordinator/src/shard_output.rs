@@ -1,4 +1,4 @@
-//! The output of a shard call: records to append and replies to send.
+//! The output of a call to the group coordinator: records to append and replies to send.
 
 use crate::config::CoordinatorConfig;
 use crate::current_time::Now;
@@ -71,7 +71,7 @@ impl From<ErrorCode> for Reply {
     }
 }
 
-/// The replies and log records that one call to a coordinator produces. The driver first sends the
+/// The replies and log records that one call to a coordinator produces. The broker first sends the
 /// replies. It then appends any records as one batch and calls
 /// [`appended`](crate::Machine::appended) or [`append_failed`](crate::Machine::append_failed)
 /// before anything else.
@@ -107,11 +107,11 @@ pub(crate) enum Action {
     /// The appended record creates this group. The group must be dropped from memory if the append
     /// fails.
     NewGroup(GroupId),
-    /// Follows the append of the records that remove a timed-out consumer group member. If the
-    /// append fails, the coordinator retries the removal.
+    /// The appended records remove this timed-out consumer group member. If the append fails, the
+    /// coordinator retries the removal.
     RemovedMember(GroupId, MemberId),
-    /// Follows the append of the records that remove a share group member whose session timed out.
-    /// If the append fails, the coordinator retries the removal.
+    /// The appended records remove this share group member, whose session timed out. If the append
+    /// fails, the coordinator retries the removal.
     RemovedShareMember(GroupId, MemberId),
 }
 

@@ -42,9 +42,9 @@ pub(crate) struct ShareGroup {
     targets: BTreeMap<MemberId, Assignment>,
     state: Option<StatePartitions>,
     last_offset: Option<Offset>,
-    /// The offset of the share group's latest record and the topic metadata version, as of the last
-    /// heartbeat that found nothing to update. While both are unchanged, heartbeats take a fast
-    /// path. Kept in memory only.
+    /// Lets heartbeats skip all checks while nothing has changed. Holds the offset of the share
+    /// group's latest record and the topic metadata version, as seen by the last heartbeat that had
+    /// nothing to update. Kept in memory only.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
 }
 

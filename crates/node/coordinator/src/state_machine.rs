@@ -1,8 +1,8 @@
-//! The interface between a coordinator shard and the broker's driver.
+//! The interface between a coordinator's state machine and the broker code that does its I/O.
 //!
-//! A shard is the state of one partition of an internal topic, and does no I/O. The driver appends
-//! its records, reports their offsets and the high watermark, fires its timers and sends its
-//! replies.
+//! Each state machine, called a shard, holds the state of one partition of an internal topic. The
+//! broker appends the shard's records, reports their offsets and the high watermark, fires its
+//! timers and sends its replies.
 
 use crate::current_time::Now;
 use crate::record::CoordinatorRecord;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// replay* --finish_loading--> serving --give_up--> (drop it)
 /// ```
 ///
-/// For each [`Step`] the driver sends the replies. If there are records, it appends them as one
+/// For each [`Step`] the broker sends the replies. If there are records, it appends them as one
 /// batch and calls [`appended`](Self::appended) or [`append_failed`](Self::append_failed) before
 /// any other method.
 pub trait CoordinatorMachine: Send + 'static {

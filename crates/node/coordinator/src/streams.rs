@@ -8,13 +8,13 @@
 mod assign;
 mod commit_validation;
 mod describe;
-mod fence;
 mod heartbeat;
 mod member;
+mod member_removal;
 mod reconcile;
 mod record;
 mod request_context;
-mod sticky;
+mod sticky_assignor;
 mod task;
 mod topic_resolution;
 mod topology;

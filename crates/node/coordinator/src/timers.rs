@@ -1,6 +1,6 @@
-//! A shard's timer queue, ordered by deadline, with at most one timer per key.
+//! The group coordinator's timer queue, ordered by deadline, with at most one timer per key.
 //!
-//! The driver asks for the earliest deadline and calls the shard when it has passed.
+//! The broker asks for the earliest deadline, and calls the coordinator when it has passed.
 
 use keld_types::{Generation, GroupId, MemberId};
 use std::collections::BTreeMap;
@@ -60,15 +60,17 @@ pub(crate) enum TimerAction {
     /// The timer measures a classic group's initial rebalance delay. The delay is extended by up to
     /// `remaining_ms` while new members keep arriving.
     InitialJoin {
-        /// The length in milliseconds of the initial rebalance delay, or of its latest extension,
-        /// that this timer measures.
+        /// How long this timer runs, in milliseconds: either a group's initial rebalance delay or
+        /// the latest extension of that delay.
         delay_ms: i32,
         /// The total milliseconds by which the initial rebalance delay may still be extended.
         remaining_ms: i32,
     },
-    /// The classic group generation whose members must send SyncGroup before the timer expires.
+    /// The timer is a classic group's SyncGroup timeout. Holds the generation whose members must
+    /// send SyncGroup before it expires.
     Generation(Generation),
-    /// The member epoch that the member must have advanced past when the timer expires.
+    /// The timer is a member's revocation timeout. Holds the member's epoch at the start. The
+    /// member must finish revoking and reach a later epoch before the timer expires.
     MemberEpoch(i32),
 }
 

@@ -3,7 +3,7 @@
 //! A [`TransactionShard`] holds the transactional IDs of one partition of `__transaction_state`. It
 //! is driven like a [`crate::GroupShard`]: each call produces a [`TransactionStep`], whose records
 //! are applied on append and whose replies wait for the commit. Once a transaction's outcome is
-//! committed, the driver takes its pending markers from the shard, writes them and reports back.
+//! committed, the broker takes its pending markers from the shard, writes them and reports back.
 //!
 //! See `docs/design/transactions.md` for the states and their guarantees.
 

@@ -136,9 +136,9 @@ impl SharePartition {
         got.ranges
     }
 
-    /// Acquires the first records of `range` for a share group member if they are available, up to
-    /// the first record with a different delivery state. Returns the offset to continue at, or
-    /// `None` if the caller must stop acquiring.
+    /// Acquires records at the start of `range` for a share group member, if they are available. It
+    /// handles one run of consecutive records with equal delivery state. Returns the offset to
+    /// continue at, or `None` if the caller must stop acquiring.
     fn acquire_run(
         &mut self,
         wanted: &AcquireRequest<'_>,

@@ -10,8 +10,8 @@
 use keld_types::MemberId;
 use std::time::Duration;
 
-/// A special "available from" time that is never reached. It marks a record that cannot be
-/// delivered until an earlier record with the same key is finished.
+/// A sentinel for a record's earliest delivery time that means "never". It marks a record that
+/// cannot be delivered until an earlier record with the same key is acknowledged or archived.
 pub(crate) const AFTER_EARLIER_KEY: Duration = Duration::MAX;
 
 /// A record's delivery state in a share group, as it is persisted. Each variant lists its state ID
@@ -135,7 +135,8 @@ impl Record {
         !matches!(self.state, State::Acknowledged | State::Archived)
     }
 
-    /// Whether the record is acquired, or its acknowledgement is still being written.
+    /// Whether a share group member holds the record's acquisition lock, or has acknowledged the
+    /// record and that acknowledgement is not persisted yet.
     pub(crate) const fn is_locked(&self) -> bool {
         matches!(self.state, State::Acquired(_) | State::Settling { .. })
     }

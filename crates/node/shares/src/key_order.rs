@@ -9,16 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyQueues {
     pub(crate) by_key: BTreeMap<u64, BTreeSet<Offset>>,
-    /// The value of [`Window::freed`] when the per-key queues were last scanned for records that
-    /// can now be delivered. That counter increases when records are finished or released, so a
-    /// different value means that another scan is needed.
+    /// Lets the share partition skip rescanning the per-key queues when nothing has changed. Holds
+    /// the value that [`Window::freed`], a counter of finished and released records, had at the
+    /// last scan.
     pub(crate) checked_at: u64,
 }
 
 impl KeyQueues {
-    /// Adds the offset `record` to the queue of its key, and returns whether a member may acquire
-    /// that record now. It may if all earlier records of the key are finished and no record of the
-    /// key is locked.
+    /// Adds the record at offset `record` to the delivery queue of its key, and returns whether a
+    /// member may acquire it now. That requires that all earlier records with this key are
+    /// acknowledged or archived, and that none with this key is locked by a member.
     pub(crate) fn has(&mut self, key: u64, record: Offset, window: &Window) -> bool {
         let offsets = self.by_key.entry(key).or_default();
         offsets.insert(record);

@@ -19,8 +19,8 @@ const PARKED_MAX: i64 = 50_000;
 #[derive(Clone, Debug)]
 pub struct SharePartition {
     pub(crate) window: Window,
-    /// The offset at which the search for records to deliver can start. No record below it is
-    /// available for delivery, either now or after a delay.
+    /// The offset at which the search for records to deliver starts. No record below it is
+    /// available or waiting for a delivery delay to end.
     pub(crate) available_from: Offset,
     /// The earliest time at which a record's acquisition lock expires or its delivery delay ends.
     pub(crate) alarm: Option<Duration>,
@@ -36,8 +36,8 @@ pub enum SessionEnd {
     /// The member closed its share session. The records that it still holds were not processed, so
     /// their delivery does not count towards the delivery limit.
     Clean,
-    /// The member's connection was lost. A record that it held may be the cause, so the deliveries
-    /// of its records count towards the delivery limit.
+    /// The member's connection was lost. The records that it held count as delivered once more
+    /// toward `share.delivery.count.limit`, because one of them may have crashed the consumer.
     Lost,
 }
 
@@ -52,8 +52,9 @@ pub struct InvalidState {
 }
 
 impl SharePartition {
-    /// Creates a share partition that starts at `start`. The start offset must be persisted, or the
-    /// next leader would choose a new one and skip the records in between.
+    /// Creates a share partition that has no stored state, with the start offset `start`. That
+    /// offset is marked to be persisted. Otherwise the next leader would choose a new start offset
+    /// and skip the records in between.
     pub fn begin(start: Offset) -> Self {
         let mut partition = Self::at(start);
         partition.writes.is_start_dirty = true;
@@ -263,9 +264,9 @@ impl SharePartition {
         self.writes.note(run.clone());
     }
 
-    /// Notes that the records starting at offset `at` can be redelivered from the time `from`.
-    /// Moves the search for available records back to `at` if needed. Unless `from` is zero, also
-    /// schedules a wake-up no later than that time.
+    /// Records that the share partition's records from offset `at` can be redelivered, starting at
+    /// the time `from`. The next search for deliverable records starts at `at` or earlier. Unless
+    /// `from` is zero (immediately), a timer is also set for that time.
     pub(crate) fn available_again(&mut self, at: Offset, from: Duration) {
         self.available_from = self.available_from.min(at).max(self.window.start());
         if !from.is_zero() {

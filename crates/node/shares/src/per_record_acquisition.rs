@@ -46,9 +46,9 @@ impl SharePartition {
         }
     }
 
-    /// Like [`acquire`](Self::acquire), but honours each record's ordering key and earliest
-    /// delivery time. `singles` must list these for every record from `from` up to `end`, in offset
-    /// order.
+    /// Acquires records for a share group member like [`acquire`](Self::acquire), but honours
+    /// per-key ordering and delayed delivery. `singles` must hold the key and earliest delivery
+    /// time of every record in the offset range `from..end`, in offset order.
     pub fn acquire_each(
         &mut self,
         wanted: &AcquireRequest<'_>,

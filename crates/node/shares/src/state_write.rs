@@ -67,7 +67,8 @@ pub(crate) struct PendingWrites {
     /// which means that they are bound for the dead-letter queue.
     pub(crate) archiving: Vec<Range<Offset>>,
     /// The ranges of failed records that are ready to be written to the dead-letter queue. A range
-    /// is added once the write of its `Archiving` state to the share coordinator has ended.
+    /// is added only after the attempt to persist its `Archiving` state with the share coordinator
+    /// has ended.
     pub(crate) letters: Vec<DeadLetter>,
 }
 

@@ -188,7 +188,8 @@ fn difference(expected: &str, actual: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A test script whose commands print one numbered line for each number up to the option `to`.
+    /// A minimal `Script` for testing the scenario runner. Each command prints lines numbered from
+    /// 1 up to the value of its `to=` option.
     struct Count;
 
     impl Script for Count {

@@ -1,6 +1,7 @@
-//! A client program in a child process, controlled with one JSON command and response per line.
+//! Runs a program that wraps a Kafka client library in a child process, and controls it with one
+//! JSON command and response per line.
 //!
-//! All drivers share the commands listed in `tests/README.md`.
+//! All such programs, called drivers, share the commands listed in `tests/README.md`.
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -71,7 +72,7 @@ impl Driver {
         Ok(Self { name: name.to_owned(), child, stdin, answers, stderr, _directory: directory })
     }
 
-    /// The client's name.
+    /// The name of the client library that this program wraps.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -18,7 +18,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Creates the sender for `producer` and `partition`.
+    /// Identifies the records that the test producer named `producer` sends to `partition`.
     pub fn new(producer: &str, partition: i32) -> Self {
         Self { producer: producer.to_owned(), partition }
     }
@@ -31,7 +31,8 @@ pub struct Acknowledged {
     pub sender: Sender,
     /// The record's position among those that its producer sent to this partition, starting at 0.
     pub sequence: u64,
-    /// The acknowledged offset, or `None` if the broker only reported a duplicate.
+    /// The offset that the broker's acknowledgement reported for the record. `None` if the broker
+    /// reported the record as a duplicate, without an offset.
     pub offset: Option<i64>,
     /// The time of the ack, in milliseconds.
     pub at_ms: u64,
@@ -58,7 +59,8 @@ pub struct ConsumedRecords {
     pub records: Vec<Received>,
 }
 
-/// The observations of all producers and consumers in a test.
+/// The records that a test's producers sent and had acknowledged, and those that its consumers
+/// received.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct History {
     /// The number of records that each producer sent to each partition.
@@ -106,8 +108,8 @@ pub enum Violation {
         reader: String,
         /// The producer and partition of the reordered records.
         sender: Sender,
-        /// The positions of the two reordered records in their producer's send order, listed in the
-        /// order received.
+        /// The sequence numbers that the producer gave to the two reordered records. The first
+        /// belongs to the record that the consumer received first.
         sequences: [u64; 2],
     },
     /// A consumer received a record that was never sent.

@@ -1,4 +1,5 @@
-//! Hexadecimal encoding, which drivers use for keys, values and headers.
+//! Hexadecimal encoding, in which tests exchange record keys, values and headers with their client
+//! programs.
 
 use std::fmt::Write as _;
 

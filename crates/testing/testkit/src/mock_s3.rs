@@ -80,7 +80,7 @@ struct Request {
 
 struct Response {
     status: u16,
-    /// Further header lines, each terminated by CRLF.
+    /// Additional header lines of the HTTP response, each terminated by CRLF.
     headers: String,
     body: Body,
 }

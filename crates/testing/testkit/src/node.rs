@@ -6,7 +6,7 @@
 
 use crate::admin::ask_at;
 use crate::connection::Connection;
-use crate::layout::{self, Layout, Options};
+use crate::controller_layout::{self, Layout, Options};
 use crate::node_identity::{Member, Roles};
 use crate::setup;
 use crate::small_disk::SmallDisk;
@@ -39,7 +39,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(60);
 /// The broker implementation that a node runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Broker {
-    /// Keld's own binary, built with Cargo's `dev` profile.
+    /// Keld, run from a binary that was built with Cargo's `dev` profile.
     Keld,
     /// Apache Kafka 4.4.0 from its jars.
     Kafka,
@@ -76,8 +76,8 @@ pub struct NodeOptions {
     /// `member`.
     pub space: Option<Namespace>,
     /// Whether the controller runs in the broker's process or in its own. `KELD_TEST_LAYOUT`
-    /// overrides this setting. It is ignored if the field `member` is set, or if the properties set
-    /// `node.id` or `process.roles`.
+    /// overrides this field. The layout has no effect if the field `member` is set, or if the
+    /// node's properties set `node.id` or `process.roles`.
     pub layout: Layout,
     /// Lines of a dedicated controller's `server.properties` that differ from the broker's.
     pub controller_properties: Vec<(String, String)>,
@@ -514,7 +514,8 @@ impl TestNode {
             let defaults = text.lines().filter_map(|line| line.split_once('='));
             let defaults = defaults.map(|(name, value)| (name.to_owned(), value.to_owned()));
             let combined: Options = defaults.chain(self.options.properties.clone()).collect();
-            let [broker, mut controller] = layout::split(&combined, &self.controller_file("data"));
+            let [broker, mut controller] =
+                controller_layout::split(&combined, &self.controller_file("data"));
             controller.extend(self.options.controller_properties.clone());
             fs::write(self.controller_file("properties"), lines(controller))?;
             text = lines(broker);

@@ -166,8 +166,9 @@ impl Network {
         pids.into_iter().find(|(_, pid)| owns_socket(*pid, &inode)).map(|(node, _)| node)
     }
 
-    /// Registers a proxied connection and starts forwarding bytes in both directions between the
-    /// sockets `made` and `reached`.
+    /// Registers a proxied connection from `source` to `node`, and starts forwarding bytes in both
+    /// directions. `made` is the socket that the proxy accepted, and `reached` is its connection to
+    /// the node.
     fn carry(&self, source: Source, node: i32, made: TcpStream, reached: TcpStream) -> Result<()> {
         made.set_nodelay(true)?;
         reached.set_nodelay(true)?;
@@ -235,7 +236,8 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Listens on a free port for connections to `node`.
+    /// Starts a TCP proxy for one listener of the test node `node`. The proxy listens on a free
+    /// loopback port.
     pub fn listen(network: &Network, node: i32) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).context("bind a proxy")?;
         let port = listener.local_addr()?.port();

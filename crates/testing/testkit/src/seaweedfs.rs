@@ -24,13 +24,13 @@ pub struct SeaweedFs {
     directory: TempDir,
     filer_port: u16,
     s3_port: u16,
-    /// The Unix sockets that the server creates, at fixed paths, beside its gRPC ports.
+    /// The paths of the Unix socket files that SeaweedFS creates for its gRPC ports.
     sockets: Vec<String>,
 }
 
 impl SeaweedFs {
-    /// Starts the server and waits until it has the bucket. For the next 15 seconds, it delays
-    /// writes while its master warms up.
+    /// Starts the SeaweedFS server and waits until its bucket exists. Writes are slow for about the
+    /// first 15 seconds, while SeaweedFS's master service warms up.
     pub fn start() -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("keld-s3-").tempdir()?;
         let credentials = json!([{ "accessKey": KEY_ID, "secretKey": SECRET_KEY }]);

@@ -87,7 +87,8 @@ impl Cluster {
         cluster
     }
 
-    /// Runs `command` and applies its records, as the quorum driver would.
+    /// Runs `command` on the controller and applies the resulting records to the test's cluster
+    /// metadata, as if they had been committed.
     pub(crate) fn decide(&mut self, command: Command) -> Decision {
         let (next_offset, start) = (Offset::new(self.next_offset), self.next_uuid);
         let mut drawn = 0;

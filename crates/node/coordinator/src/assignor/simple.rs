@@ -36,9 +36,9 @@ pub(crate) fn assign_shared(
     assigned
 }
 
-/// Distributes the partitions in `places` evenly over a subset of a share group's members, and adds
-/// them to `assigned`. `readers` holds all members, and `takers` holds the indexes of that subset.
-/// Every partition gets the same number of members.
+/// Spreads the partitions in `places` evenly over some of a share group's members, and adds the
+/// result to `assigned`. `readers` lists all members, and `takers` has the indexes of those that
+/// get partitions. Every partition gets the same number of members.
 fn distribute(
     readers: &[Subscriber<'_>],
     takers: &[usize],

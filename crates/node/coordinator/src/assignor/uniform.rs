@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// after two passes.
 const ROUNDS_MAX: usize = 16;
 
-/// A topic's subscribers and the owner of each partition, as indexes into the subscriber list.
+/// The uniform assignor's working state for one topic: the members that subscribe to it, and the
+/// member that owns each partition. Members are given as indexes into the group's member list.
 struct TopicOwners {
     topic: TopicId,
     readers: Vec<usize>,

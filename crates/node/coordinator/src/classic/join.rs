@@ -71,8 +71,8 @@ impl ClassicGroup {
     }
 
     /// Whether the member `id` may join without exceeding `group.max.size`. During
-    /// `PreparingRebalance` only members that have rejoined count, so after the limit is lowered,
-    /// the group drops the members that rejoin last.
+    /// `PreparingRebalance`, only members that have already rejoined count toward the limit. If the
+    /// limit was lowered, the members that rejoin last are therefore dropped.
     fn accepts(&self, id: &MemberId, group_size_max: usize) -> bool {
         match self.state {
             State::Empty | State::Dead => true,

@@ -1,4 +1,5 @@
-//! Classic-protocol members of a consumer group, during an online upgrade.
+//! Serves members that still use the classic protocol in a consumer protocol (KIP-848) group,
+//! during an online upgrade.
 //!
 //! JoinGroup plays the role of ConsumerGroupHeartbeat: it reports the subscription and owned
 //! partitions, and returns the member epoch as the generation. SyncGroup returns the assignment.

@@ -24,8 +24,9 @@ pub(super) fn read_subscription(bytes: &Bytes) -> Result<ConsumerProtocolSubscri
     read(bytes)
 }
 
-/// The client-side assignors for which the coordinator may safely drop the user data in an
-/// assignment. With these assignors, librdkafka only echoes the member's own user data there.
+/// The client-side assignors whose assignment user data the coordinator may safely discard. With
+/// these assignors, librdkafka only copies the member's own subscription user data into the
+/// assignment.
 const BUILT_IN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 /// Parses a classic consumer protocol assignment, keeping only the topics that exist. Fails if the

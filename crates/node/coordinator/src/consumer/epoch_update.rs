@@ -71,15 +71,16 @@ pub(super) struct RegexUpdates {
     pub(super) news: BTreeMap<Arc<str>, Option<Pattern>>,
     /// Whether any of the group's subscription regexes now matches different topics than before.
     has_changed: bool,
-    /// The topic metadata version and the time at which the group's regex subscriptions were last
-    /// matched against the topics, counting only results that are in the log. It is saved as
-    /// `CheckedVersions::patterns`.
+    /// The topic metadata version and the time (Unix milliseconds) of the last evaluation of the
+    /// group's regex subscriptions. An evaluation that changed the matching topics counts only once
+    /// its result is in the log. It is saved as `CheckedVersions::patterns`.
     seen: Option<(i64, i64)>,
-    /// The current topic metadata version and time, if this heartbeat found that the group's regex
-    /// subscriptions match different topics. It is saved as `CheckedVersions::changed_patterns`.
+    /// Set if this heartbeat found that the group's regex subscriptions now match different topics.
+    /// Holds the topic metadata version and the time (Unix milliseconds) of that finding. It is
+    /// saved as `CheckedVersions::changed_patterns`.
     changed: Option<(i64, i64)>,
-    /// Whether the cluster's topics have changed but it is too early to resolve the regex
-    /// subscriptions again.
+    /// Whether the group's regex subscriptions must be matched again because topics have changed,
+    /// but the minimum interval between two matches has not passed yet.
     is_pending: bool,
 }
 
@@ -189,8 +190,8 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Whether the pending membership change in `projected` changes which server-side assignor most
-    /// of the group's members request.
+    /// Whether the server-side assignor that most members prefer will change once the current
+    /// request is applied. `projected` is the membership after that request.
     fn has_other_assignor(&self, projected: &ProjectedMembers<'_>) -> bool {
         let offered = &self.config.consumer_assignors;
         let members: Vec<&MemberInfo> = projected.members().iter().map(|(_, info)| *info).collect();

@@ -12,8 +12,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(super) struct ProjectedMembers<'a> {
     group: &'a ConsumerGroup,
-    /// The IDs of the group members that the pending change removes or updates. Their stored
-    /// metadata is ignored.
+    /// The IDs of the group members that the current request removes or updates. Their stored
+    /// metadata is outdated, so it is ignored.
     gone: BTreeSet<&'a MemberId>,
     come: Option<(&'a MemberId, &'a MemberInfo)>,
     /// The topics that each newly evaluated subscription regex matches, keyed by the regex. `None`
@@ -32,8 +32,8 @@ impl<'a> ProjectedMembers<'a> {
         Self { group, gone: gone.into_iter().chain(changed).collect(), come, patterns }
     }
 
-    /// The ID and metadata of every member that the group will have after the pending change.
-    /// Members without metadata are skipped.
+    /// Returns the ID and metadata of every member that the consumer group will have once the
+    /// current request is applied. Members without metadata are skipped.
     pub(super) fn members(&self) -> Vec<(&'a MemberId, &'a MemberInfo)> {
         let staying = self.group.members.iter().filter(|(id, _)| !self.gone.contains(id));
         let staying = staying.filter_map(|(id, member)| Some((id, member.info.as_ref()?)));
@@ -48,8 +48,8 @@ impl<'a> ProjectedMembers<'a> {
         }
     }
 
-    /// The topics that the group's members will subscribe to after the pending membership change,
-    /// sorted by name.
+    /// The topics that the consumer group's members will subscribe to once the current request is
+    /// applied, sorted by name.
     pub(super) fn topics(&self) -> BTreeSet<&'a TopicName> {
         let index = &self.group.index;
         let mut readers: BTreeMap<&TopicName, usize> =

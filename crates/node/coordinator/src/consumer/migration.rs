@@ -95,10 +95,10 @@ fn upgraded_member(
 }
 
 impl GroupContext<'_> {
-    /// Builds the records that convert this consumer group to a classic group, when a static member
-    /// that uses the classic protocol replaces another member. `records` are the log records of
-    /// that replacement, which have not been applied to the group yet. Returns `None` if the group
-    /// cannot be converted.
+    /// Builds the records that convert this consumer group to a classic group, after a static
+    /// classic-protocol member has replaced another member. `records` are the log records of that
+    /// replacement, and are not applied to the group yet. Returns `None` if the group cannot be
+    /// converted.
     pub(super) fn downgrade_after(
         &self,
         records: &[CoordinatorRecord],

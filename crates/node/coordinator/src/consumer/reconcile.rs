@@ -83,8 +83,9 @@ impl Reconciliation<'_> {
         next
     }
 
-    /// Computes the member's next assignment, one reconciliation step from its epoch `epoch` toward
-    /// its target assignment.
+    /// Moves the member one step toward its target assignment, and returns its new assignment. The
+    /// member first revokes the partitions that it loses, and then receives those that other
+    /// members have released. `epoch` is the member's epoch before this step.
     fn toward_target(&self, epoch: i32) -> CurrentAssignment {
         let (mut assigned, mut revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
         for (topic, partitions) in &self.current.assigned {

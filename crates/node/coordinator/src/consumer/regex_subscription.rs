@@ -20,9 +20,9 @@ const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// it is full.
 const STATES_BYTES_MAX: usize = 1 << 20;
 
-/// Minimum number of input bytes that a subscription regex's lazy DFA must match per state that it
-/// creates. If its state cache keeps filling up below this rate, matching is abandoned as too
-/// expensive.
+/// A cost limit for matching a subscription regex: its lazy DFA must on average process this many
+/// input bytes per state that it creates. A regex that keeps filling the DFA's state cache faster
+/// than that is abandoned as too expensive.
 const BYTES_PER_STATE_MIN: usize = 100;
 
 /// The topics that a regex subscription matches.
@@ -156,8 +156,8 @@ mod tests {
         }
     }
 
-    /// Checks that matching is abandoned for a regex that needs a DFA state for nearly every suffix
-    /// of a topic name.
+    /// Tests that a subscription regex is abandoned if it is too expensive to match. The test's
+    /// regex needs a new DFA state for nearly every character of a topic name.
     #[test]
     fn what_would_take_minutes_is_given_up() {
         let mut expression = compile("(?:.*a.{200}|b)+").expect("it compiles");

@@ -167,8 +167,8 @@ impl GroupShard {
         Ok((group, records))
     }
 
-    /// Queues the log records that a heartbeat produced for appending, and sets the member's
-    /// timers.
+    /// Applies the `outcome` of a consumer group heartbeat: queues its log records to be appended,
+    /// and sets the member's session and revocation timers.
     fn take(&mut self, id: &GroupId, outcome: Outcome, session_timeout_ms: i32, now: Now) {
         let Outcome { member, records, seen, revocation, .. } = outcome;
         self.out.records.extend(records);

@@ -1,4 +1,5 @@
-//! Classic membership requests and group administration, routed by group type.
+//! Handles the classic protocol's membership requests, such as JoinGroup, and group administration
+//! requests, such as DeleteGroups. Each is passed to the code for the group's type.
 
 use super::GroupShard;
 use crate::classic::ClassicGroup;

@@ -1,6 +1,7 @@
-//! Offsets on mirror topics: the reads and writes that a cluster link needs.
+//! Reads and writes groups' committed offsets for a cluster link, which copies them from another
+//! cluster along with the mirrored topics.
 //!
-//! The link decides which offsets to write, under the same lock as the write.
+//! The link decides which offsets to write, and writes them while it still holds the same lock.
 
 use super::{GroupShard, ShareGroupResponse};
 use crate::current_time::Now;
@@ -121,10 +122,10 @@ impl GroupShard {
         self.share.get(group).map(crate::share::ShareGroup::group_epoch)
     }
 
-    /// Sets a share group's start offsets, like [`alter_share_offsets`](Self::alter_share_offsets).
-    /// In addition, a member that joins before the share coordinator has responded waits for these
-    /// offsets. Without that wait, the member's heartbeat would initialize the partitions again,
-    /// from `share.auto.offset.reset`.
+    /// Sets a share group's start offsets for a cluster link that copies them from another cluster.
+    /// Unlike with [`alter_share_offsets`](Self::alter_share_offsets), a member that joins
+    /// meanwhile waits until the share coordinator has stored them. Otherwise the member's
+    /// heartbeat would initialize the partitions again, from `share.auto.offset.reset`.
     pub fn copy_share_offsets(
         &mut self,
         request: &AlterShareGroupOffsetsRequest,

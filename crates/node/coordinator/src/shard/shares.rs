@@ -1,8 +1,8 @@
 //! Routes requests to share groups and manages their members' timers.
 //!
-//! Delivery state belongs to the share coordinator. When that must be called, the method returns
-//! the request along with the step. The caller sends it after the step's reply arrives and reports
-//! the result.
+//! Delivery state is stored by the share coordinator. A method that needs the share coordinator
+//! returns a request for it, along with its own records and reply. The caller waits for that reply,
+//! then sends the request and reports its result.
 
 use super::GroupShard;
 use crate::cluster_metadata::Cluster;

@@ -1,5 +1,5 @@
-//! A shard's persisted state as text. Tests check that it is the same live, after a replay, and
-//! after a replay of the compacted log.
+//! Formats the group coordinator's persisted state as text. Tests check that the text is the same
+//! for the running coordinator, after a replay of the log, and after a replay of the compacted log.
 
 use crate::GroupShard;
 use crate::classic::State;

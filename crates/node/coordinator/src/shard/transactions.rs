@@ -1,7 +1,7 @@
-//! Transactional offset commits.
+//! Transactional offset commits (TxnOffsetCommit) in the group coordinator.
 //!
-//! The driver appends them as a batch of the producer's transaction, and later appends the marker.
-//! It reports the log offsets of both to the shard.
+//! The broker appends the offset records as a batch of the producer's transaction, and later
+//! appends the transaction marker. It reports the log offsets of both to the coordinator.
 
 use super::GroupShard;
 use crate::classic::Committer;

@@ -30,8 +30,9 @@ pub(crate) struct Outcome {
     pub(crate) assigned: Option<Assignment>,
     /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// Set if the heartbeat found nothing to update: the offset of the share group's latest record,
-    /// and the topic metadata version. Later heartbeats take a fast path while both are unchanged.
+    /// Set if the heartbeat had nothing to update, so that later heartbeats can skip all checks
+    /// until something changes. Holds the offset of the share group's latest record, and the topic
+    /// metadata version.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
     /// The request that initializes the state of newly subscribed partitions. It is sent to the
     /// share coordinator once the heartbeat's log records are committed.

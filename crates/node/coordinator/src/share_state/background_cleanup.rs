@@ -1,5 +1,5 @@
-//! Background work of the share coordinator: removes the state of deleted topics, and snapshots
-//! idle share partitions again so that the log before them can be deleted.
+//! Background cleanup in the share coordinator. It removes the state of deleted topics. It also
+//! writes fresh snapshots of idle share partitions, so that their older log records can be deleted.
 
 use super::record;
 use super::shard::ShareStateShard;

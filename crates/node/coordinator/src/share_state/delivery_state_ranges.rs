@@ -4,9 +4,9 @@ use super::partition_requests::StateBatch;
 use keld_types::Offset;
 use std::collections::BTreeMap;
 
-/// The delivery count and delivery state of a record in a share partition. When two values are
-/// compared, the greater is the more recent: the count only grows, and for a given count, so does
-/// the state's numeric code.
+/// The delivery count and delivery state of a record in a share partition. Values are ordered by
+/// count and then by the state's numeric code. A record only moves forward in that order, so the
+/// greater of two values is the more recent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Delivery {
     count: i16,

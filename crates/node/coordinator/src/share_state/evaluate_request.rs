@@ -21,7 +21,8 @@ pub(super) enum Decision {
 /// record, if any, that must be committed before the result is returned.
 pub(super) type EvaluatedRequest = (ShareStateResult, Option<Decision>);
 
-/// The share partition's state and the settings that a request is evaluated against.
+/// The inputs with which the share coordinator evaluates a request for one share partition: its
+/// stored state, the snapshot interval and the current time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PartitionContext<'a> {
     pub(super) state: Option<&'a ShareState>,

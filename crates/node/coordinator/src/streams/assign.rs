@@ -3,7 +3,7 @@
 use super::member::{CurrentAssignment, MemberInfo};
 use super::record::{self, AssignmentEpoch};
 use super::request_context::GroupContext;
-use super::sticky::{self, Worker};
+use super::sticky_assignor::{self, Worker};
 use super::task::Tasks;
 use super::topic_resolution::ResolvedTopology;
 use crate::assignor::is_due_again;
@@ -60,7 +60,7 @@ impl GroupContext<'_> {
             })
             .collect();
         let assigned = if found.is_ready() {
-            sticky::assign(&workers, &found.subtopologies, self.settings.standby_replicas)
+            sticky_assignor::assign(&workers, &found.subtopologies, self.settings.standby_replicas)
         } else {
             vec![Tasks::default(); workers.len()]
         };

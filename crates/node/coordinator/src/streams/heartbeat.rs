@@ -21,8 +21,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The status code in a StreamsGroupHeartbeat response for a member whose topology is outdated. The
-/// constants after it and `topics::TopicProblem` define the other codes.
+/// The status code in a StreamsGroupHeartbeat response that tells a member that its topology is
+/// outdated.
 const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;

@@ -46,8 +46,9 @@ impl Reconciliation<'_> {
         self.owned.is_none_or(|owned| owned.overlaps(held))
     }
 
-    /// Computes the member's next assignment, one reconciliation step from its epoch `epoch` toward
-    /// its target assignment.
+    /// Moves the member one step toward its target assignment, and returns its new assignment. The
+    /// member first revokes the tasks that it loses, and then receives those that other members
+    /// have released. `epoch` is the member's epoch before this step.
     fn toward_target(&self, epoch: i32) -> CurrentAssignment {
         let (held, target) = (&self.current.assigned, self.target);
         let mut kept = HeldTasks::default();

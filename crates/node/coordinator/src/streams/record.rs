@@ -42,8 +42,8 @@ pub(crate) enum StreamsRecord {
     Topology(Option<Arc<Topology>>),
 }
 
-/// A streams group's epoch, with the values that the epoch depends on, such as the group's configs.
-/// A change to any of them bumps the epoch.
+/// A streams group's epoch, stored with the group configs and topic metadata hash that it was
+/// computed from. A change to those bumps the epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupEpoch {
     pub(crate) epoch: i32,
@@ -53,9 +53,9 @@ pub(crate) struct GroupEpoch {
     pub(crate) validated_topology: i32,
     /// The names and values of the group configs that the last task assignment used.
     pub(crate) configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// Two topology epochs that Kafka's topology description plugin records. The first is the last
-    /// epoch whose description was stored. The second is the last epoch whose description could not
-    /// be stored. Each is -1 if there is none.
+    /// The state of Kafka's plugin that stores descriptions of Kafka Streams topologies, as
+    /// `(stored, failed)`. `stored` is the last topology epoch whose description was stored, and
+    /// `failed` the last one whose description could not be. Each is -1 if there is none.
     pub(crate) descriptions: (i32, i32),
 }
 

@@ -26,7 +26,8 @@ pub(super) struct Subtopology {
     pub(super) is_stateful: bool,
 }
 
-/// The reason a topology cannot run yet, as a status code and message.
+/// The reason why a Kafka Streams topology cannot run yet, such as a missing source topic. Holds
+/// the status code and message for the heartbeat response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct TopicProblem {
     pub(super) code: i8,

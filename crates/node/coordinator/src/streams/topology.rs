@@ -17,7 +17,7 @@ pub(crate) type Topology = StreamsGroupTopologyValue;
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 const TOPICS_MAX: usize = 10_000;
 
-/// Access to the topics that a topology uses.
+/// Looks up the topics that a Kafka Streams topology uses.
 pub(super) trait Topics {
     /// The names of all input and changelog topics of the Kafka Streams topology, possibly with
     /// duplicates.

@@ -1,4 +1,4 @@
-//! A test harness with a shard, an in-memory log and a manual clock.
+//! A test harness that runs the group coordinator on an in-memory log, with a manual clock.
 
 use super::fake_metadata::Topics;
 use crate::record::CoordinatorRecord;

@@ -1,4 +1,5 @@
-//! Invariant I14: the live state equals a replay of the log and of the compacted log.
+//! Randomized test that the group coordinator's in-memory state equals the state rebuilt from its
+//! log, with and without compaction (invariant I14).
 //!
 //! Random histories of three groups cover joins, syncs, leaves, static rejoins, commits,
 //! transactions, deletions, expiry, failed appends, late commits, all group protocols and topic
@@ -131,7 +132,7 @@ struct History {
     members: [Vec<(String, i32)>; 3],
     /// The simulated consumers of each test group that use the consumer protocol (KIP-848).
     readers: [[TestConsumer; 4]; 3],
-    /// The members of each share group.
+    /// The simulated members of each of the test's three share groups.
     sharers: [TestShareGroup; 3],
     /// The simulated Kafka Streams threads of each test group.
     workers: [[TestStreamsThread; 4]; 3],
@@ -187,7 +188,8 @@ impl History {
         assert!(shared.is_empty(), "tasks that two members run: {shared:?}");
     }
 
-    /// Runs a test event without consuming the coordinator's replies.
+    /// Applies a randomly generated test event, such as a member joining, to the coordinator. The
+    /// coordinator's replies are left unread.
     fn happen_quietly(&mut self, event: &Event) {
         let now = self.world.now;
         match event.clone() {

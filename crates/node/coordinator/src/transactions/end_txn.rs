@@ -140,8 +140,8 @@ fn end_v2(
     })))
 }
 
-/// Whether an EndTxn request from `producer` is a retry. A retry carries the producer ID and epoch
-/// that the previous EndTxn request replaced.
+/// Whether `producer` is the ID and epoch that the transactional ID had before its last epoch bump.
+/// An EndTxn request that carries this old pair is a retry.
 fn is_before(producer: Producer, current: &Transaction) -> bool {
     let now = current.producer;
     let has_bumped = producer.id == now.id && after(producer.epoch) == now.epoch;

@@ -75,8 +75,9 @@ pub(super) fn initialize(
     Decision::Write(transactional_id, Box::new(next), TransactionReply::Producer(producer))
 }
 
-/// Whether `expected` is the transactional ID's current producer ID and epoch. The pair from before
-/// the producer's last request is accepted too, because that request's response may have been lost.
+/// Whether `expected`, the producer ID and epoch in an InitProducerId request, is valid. It must be
+/// the transactional ID's current pair, or the previous pair if the producer is retrying after a
+/// lost response.
 fn is_current_or_retry(expected: Producer, current: &Transaction) -> bool {
     let has_last_epoch = expected.epoch == current.last_epoch;
     expected == current.producer

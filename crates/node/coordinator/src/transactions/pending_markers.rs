@@ -1,8 +1,8 @@
-//! Work that the shard hands to the driver: transaction markers to write and producer IDs to
-//! allocate.
+//! The work that the transaction coordinator hands to the broker: transaction markers to write and
+//! producer IDs to allocate.
 //!
-//! The driver keeps one request parked with the shard, which completes when there is work. Work
-//! lost with the driver is issued again when the log is reloaded.
+//! The broker keeps one long-poll request open, which the coordinator answers when there is work.
+//! Work that is lost in a failure is issued again when the coordinator reloads its log.
 
 use super::transaction::{Producer, TransactionVersion};
 use keld_types::{TopicPartition, TransactionalId};

@@ -16,8 +16,8 @@ pub enum TransactionReply {
     /// The producer ID and epoch that the producer must use from now on, in reply to InitProducerId
     /// or EndTxn.
     Producer(Producer),
-    /// For each requested partition, whether it is part of the producer's transaction, as an error
-    /// code.
+    /// The result of verifying each requested partition: an error code that says whether the
+    /// partition is part of the producer's transaction.
     Partitions(Vec<PartitionVerdict>),
     /// The request needs a new producer ID, so nothing was changed. The caller must retry with an
     /// unused producer ID.

@@ -170,7 +170,7 @@ pub(super) fn is_exhausted(epoch: ProducerEpoch) -> bool {
     epoch >= EPOCH_LAST
 }
 
-/// The next epoch, saturating at `i16::MAX`.
+/// Returns the producer epoch after `epoch`, saturating at `i16::MAX`.
 pub(super) fn after(epoch: ProducerEpoch) -> ProducerEpoch {
     ProducerEpoch::new(epoch.get().saturating_add(1))
 }

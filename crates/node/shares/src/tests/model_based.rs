@@ -61,7 +61,8 @@ fn member(number: u8) -> MemberId {
     MemberId::new(format!("m{number}"))
 }
 
-/// The share partition under test, with the state that members can observe.
+/// The state of a model-based test: the share partition under test, its simulated log and persisted
+/// state, and what the share group's members have been told.
 struct Model {
     rules: DeliverySettings,
     now: Duration,
@@ -81,7 +82,8 @@ struct Model {
     /// The offsets whose acknowledgement was confirmed to a member. They must never be delivered
     /// again.
     confirmed: BTreeSet<Offset>,
-    /// Offsets that a member acknowledged as finished, whether or not that was persisted.
+    /// The offsets of the records that a share group member has accepted or rejected, whether or
+    /// not that acknowledgement was persisted.
     finished: BTreeSet<Offset>,
 }
 

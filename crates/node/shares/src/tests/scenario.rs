@@ -25,7 +25,8 @@ struct Runner {
     partition: SharePartition,
     store: Store,
     write: Option<crate::state_write::Write>,
-    /// Members that await an acknowledgement response.
+    /// The share group members whose acknowledgement is not answered yet, each with the state write
+    /// that must complete first.
     waiting: Vec<(String, WriteTicket)>,
     letters: Vec<DeadLetter>,
 }

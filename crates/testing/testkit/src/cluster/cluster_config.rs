@@ -1,6 +1,6 @@
 //! The configuration of a test cluster.
 
-use crate::layout::Layout;
+use crate::controller_layout::Layout;
 use crate::node::Broker;
 use crate::node_identity::Roles;
 use crate::small_disk::SmallDisk;

@@ -63,7 +63,8 @@ impl Route {
         }
     }
 
-    /// Points the proxies at the ports that the node really listens on.
+    /// Makes the TCP proxies in front of the test node, if it has any, forward to the broker and
+    /// controller ports that the node listens on.
     pub(super) fn set_targets(&self, port: u16, controller_port: u16) {
         if let Self::Proxies { brokers, controllers } = self {
             brokers.set_target(port);

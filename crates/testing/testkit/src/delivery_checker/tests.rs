@@ -33,8 +33,8 @@ fn good() -> History {
     history
 }
 
-/// Applies `change` to the records that both consumers received in a valid history, and returns the
-/// delivery violations that the checker then reports for one consumer.
+/// Corrupts a valid test history by applying `change` to the records that each of its two consumers
+/// received. Returns the delivery violations that the checker reports for one of them.
 fn found(change: impl Fn(&mut Vec<Received>)) -> Vec<Violation> {
     let mut history = good();
     history.readings.iter_mut().for_each(|reading| change(&mut reading.records));

@@ -4,7 +4,8 @@ use super::*;
 use crate::wait::eventually;
 use std::io::ErrorKind;
 
-/// A network with this process as node 1, connected to an echo server as node 2.
+/// Sets up a proxied connection from this process, acting as node 1, to an echo server, acting as
+/// node 2. Returns the test network, the proxy and the connected socket.
 fn connected() -> (Network, Proxy, TcpStream) {
     let network = Network::default();
     network.set_pid(1, Some(std::process::id()));

@@ -69,7 +69,7 @@ struct Stage {
     partitions: Vec<i32>,
     producers: Vec<Workload>,
     reader: Reader,
-    /// Whether produce failures are allowed.
+    /// Whether the test still passes if a producer fails to write some records.
     may_fail: bool,
     /// A read guard of the `MACHINE` lock, which keeps the test that overloads the CPUs from
     /// running at the same time. `None` in that test itself, which holds the lock exclusively.
@@ -114,7 +114,8 @@ impl Stage {
         stage
     }
 
-    /// Adds a producer that uses `client`.
+    /// Starts an additional test producer that uses the client library `client`, and waits until
+    /// its writes are acknowledged.
     #[track_caller]
     fn with(mut self, client: Client) -> Self {
         let (bootstrap, topic) = (self.cluster.bootstrap(), &self.topic);
@@ -136,8 +137,8 @@ impl Stage {
         self.reader = ok(reader);
     }
 
-    /// Waits until every producer has received `MORE` further acknowledgements on every partition,
-    /// which shows that writes are progressing.
+    /// Waits until every test producer has had `MORE` additional records acknowledged on every
+    /// partition, which shows that writes are progressing.
     #[track_caller]
     fn flows(&mut self) {
         for producer in &mut self.producers {
@@ -146,8 +147,8 @@ impl Stage {
         }
     }
 
-    /// Waits until every producer has received `MORE` further acknowledgements on `partitions`,
-    /// which shows that writes are progressing.
+    /// Waits until every test producer has had `MORE` additional records acknowledged on each of
+    /// `partitions`, which shows that writes are progressing.
     #[track_caller]
     fn flows_to(&mut self, partitions: &[i32]) {
         for producer in &mut self.producers {
@@ -185,8 +186,8 @@ impl Stage {
     }
 
     /// Stops the producers, reads all records back and checks them against the acknowledged writes.
-    /// Returns the longest gap between a producer's acknowledgements. Only client libraries that
-    /// refresh their metadata immediately count towards that gap.
+    /// Returns the longest time that a producer went without an acknowledgement. That measurement
+    /// ignores client libraries that are slow to refresh their metadata.
     #[track_caller]
     fn finish(mut self) -> AckGap {
         self.flows();

@@ -35,8 +35,8 @@ impl<T, C> Step<T, C> {
         self
     }
 
-    /// Splits the command line into arguments, and replaces each placeholder using the pairs of
-    /// placeholder and value in `own`.
+    /// Splits the command line into arguments, and expands their placeholders. Each entry of `own`
+    /// is a placeholder and its value.
     pub(crate) fn arguments(&self, own: &[(&str, &str)]) -> Vec<String> {
         let replaced = |word: &str| {
             own.iter().fold(word.to_owned(), |word, (name, value)| word.replace(name, value))

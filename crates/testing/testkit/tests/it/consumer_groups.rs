@@ -38,7 +38,8 @@ struct Group {
 }
 
 impl Group {
-    /// Creates the group, its topic and a producer.
+    /// Starts a node, creates a topic with `partitions` partitions for the test's consumer group,
+    /// and starts a producer that writes to it.
     fn new(partitions: i32) -> (Self, Workload) {
         let options = NodeOptions::default()
             .with("group.consumer.min.session.timeout.ms", "1000")

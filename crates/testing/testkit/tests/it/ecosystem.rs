@@ -119,8 +119,9 @@ fn kafkas_copier_copies_exactly_while_its_coordinators_die() {
     }
 }
 
-/// Runs a word count application and kills it while it works. `run` receives the node's address,
-/// the input and output topics and a directory.
+/// Tests a word count application that is killed and restarted while it works. `run` starts the
+/// application, given the bootstrap address, the input topic, the output topic and a state
+/// directory.
 fn count_though_killed(run: impl Fn([&str; 4]) -> Program) {
     let options = NodeOptions::default().with("group.min.session.timeout.ms", "1000");
     let node = TestNode::started(Broker::under_test(), options).expect("a node");

@@ -154,8 +154,8 @@ fn records_and_offsets() -> Vec<Step> {
     ]
 }
 
-/// Returns the consumer group test commands. An earlier step deleted one of the seven records in
-/// topic `first`, so a consumer must not wait for more than six.
+/// Returns the command lines that test Kafka's consumer group tool. They consume six records from
+/// the topic named `first`, because an earlier command deleted one of its seven.
 fn groups() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let group = |rest: &str| step(GROUP, &format!("{b} {rest}"));
@@ -365,8 +365,8 @@ fn everyday_tasks(kafka: &TestNode) {
     tasks::do_all(&keld, &folder, &kafka.bootstrap());
 }
 
-/// Checks that the outputs of Kafka's tools have the expected content, beyond being equal for Kafka
-/// and Keld.
+/// Checks that the outputs of Kafka's command-line tools contain the expected text. Comparing the
+/// outputs for Kafka and Keld is not enough, because both could be wrong in the same way.
 fn proofs(outputs: &[ToolOutput]) {
     let found = |main: &str, text: &str| {
         all_steps()

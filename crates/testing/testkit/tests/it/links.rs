@@ -313,8 +313,9 @@ fn end(driver: &mut Driver, topic: &str, partition: i32) -> i64 {
     driver.call("offset", at).as_i64().expect("an offset")
 }
 
-/// Tests that a cluster link reports problems in its source cluster. Also tests that the link never
-/// truncates a mirror topic because the source has an unrelated topic.
+/// Tests that a cluster link reports problems with the topics of its source cluster. Also tests
+/// that the link never truncates a mirror topic when the source topic is replaced by an unrelated
+/// one with the same name.
 fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
     let names = [unique("expired"), unique("anew"), unique("taken")];
     let [expired, anew, taken] = &names;

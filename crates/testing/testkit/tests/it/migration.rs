@@ -1,7 +1,7 @@
 //! In-place migration: Keld starts on Apache Kafka's data directory and vice versa, after a clean
 //! shutdown and after `kill -9`.
 
-mod journal;
+mod journal_recovery;
 pub(crate) mod streams_member;
 
 use crate::support::{content, numbered, offsets, produce, read, records, start, unique};
@@ -104,7 +104,8 @@ fn move_from(first: Broker, end: End) {
     node.stop().expect("a clean stop");
 }
 
-/// Creates topics, configurations, records with every codec and committed offsets.
+/// Creates the data that must survive the migration: topics, topic configs, records in every
+/// compression codec, and committed offsets.
 fn fill(driver: &mut Driver) -> World {
     let (topic, configured, group) = (unique("moved"), unique("configured"), unique("moved-group"));
     driver.call("create_topic", json!({ "topic": topic, "partitions": 3 }));
@@ -174,8 +175,8 @@ fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Val
     (topic, sent)
 }
 
-/// Appends zeros to the topic's active log segment. This reproduces the files that a busy Keld node
-/// left behind in data format version 2.
+/// Appends zeros to the topic's active log segment. A busy Keld node that used on-disk format
+/// version 2 could leave its segments in this state.
 fn end_in_zeros(node: &TestNode, topic: &str) {
     let files = fs::read_dir(node.log_dir().join(format!("{topic}-0"))).expect("the partition");
     let paths = files.map(|file| file.expect("a file").path());

@@ -2,6 +2,7 @@
 
 mod bad_records;
 mod connect_offsets;
+mod csv_json_input;
 mod debezium;
 mod doc_examples;
 mod grpc;
@@ -18,7 +19,6 @@ mod postgres_source_impact;
 mod postgres_table_copy;
 mod postgres_to_iceberg;
 mod postgres_types;
-mod row_input;
 mod schema_encoding;
 mod sinks;
 mod stalls;
@@ -136,8 +136,8 @@ fn values(node: &TestNode, topic: &str) -> Vec<Value> {
     lines.iter().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// The number of clients that send debug events. `BODIES` and `BODY_EVENTS` set how much each
-/// sends.
+/// The number of clients that flood the HTTP source with debug-level log events. Each sends
+/// `BODIES` requests of `BODY_EVENTS` events.
 const CHATTERERS: usize = 4;
 const BODIES: usize = 15;
 const BODY_EVENTS: usize = 400;

@@ -21,9 +21,9 @@ struct Quorum {
 }
 
 impl Quorum {
-    /// Creates one controller node for each entry of `kinds`, without formatting its storage. Each
-    /// node gets the addresses of all nodes in the config `property`. With `is_voter_list`, the
-    /// addresses have the form `id@host:port`.
+    /// Creates one unformatted controller node for each implementation (Keld or Kafka) in `kinds`.
+    /// On every node, the config named `property` is set to the addresses of all nodes. They have
+    /// the form `id@host:port` if `is_voter_list` is set, and `host:port` otherwise.
     fn prepared(kinds: &[Broker], property: &str, is_voter_list: bool) -> Self {
         let tools = Tools::start().unwrap_or_else(|error| panic!("start the tools: {error:#}"));
         let prepare = |kind: &Broker| TestNode::prepared(*kind, NodeOptions::default());
@@ -80,8 +80,9 @@ impl Quorum {
         quorum
     }
 
-    /// Starts a dynamic controller quorum of three voters. The additional controllers in `further`
-    /// are only formatted, without a voter list.
+    /// Starts a dynamic KRaft quorum of three voters, which run the implementations (Keld or Kafka)
+    /// in `kinds`. Each entry of `further` adds a controller that is formatted but is neither
+    /// started nor an initial voter.
     fn dynamic(kinds: [Broker; 3], further: &[Broker]) -> Self {
         let all = [&kinds[..], further].concat();
         let mut quorum = Self::prepared(&all, "controller.quorum.bootstrap.servers", false);

@@ -77,18 +77,20 @@ enum Compare {
     /// Compares the exit status and both output streams, ignoring line order, because Kafka prints
     /// in hash order.
     Lines,
-    /// Compares the exit status and both output streams, ignoring line order and indentation, which
-    /// in Kafka depend on hash order.
+    /// Compares the exit status, standard output and standard error of Kafka's and Keld's tool.
+    /// Line order and indentation are ignored, because Kafka's tool prints entries in hash map
+    /// order.
     Entries,
-    /// Compares the exit status and only the first line of standard output and of standard error.
-    /// Later lines hold help text, a Java stack trace or a hint from Keld. If Kafka prints only a
-    /// Java exception, Keld may omit the class name or print its hint.
+    /// Compares the exit status of Kafka's and Keld's tool, and only the first line of standard
+    /// output and of standard error. Later lines hold help text, a Java stack trace or a hint from
+    /// Keld. If Kafka's tool prints only a Java exception, Keld's may omit the exception's class
+    /// name or print a hint instead.
     Message,
     /// Compares the outputs like [`Message`](Self::Message), but ignores word order, because Kafka
     /// prints an unordered set.
     Words,
-    /// Compares the exit status and standard output, ignoring line order. Standard error is
-    /// skipped, because Kafka logs there.
+    /// Compares the exit status and standard output of Kafka's and Keld's tool, ignoring line
+    /// order. Standard error is not compared, because Kafka's tool writes its log there.
     Logged,
     /// Compares the exit status and standard output, ignoring numbers, which vary between runs.
     Measured,
@@ -569,8 +571,8 @@ fn streams() -> Vec<Step> {
 /// An implementation of Kafka's command-line scripts that the test runs: Kafka's own or Keld's.
 enum Program {
     Kafka(Tools),
-    /// Keld's implementation, run through the symlinks in this directory that are named after
-    /// Kafka's scripts.
+    /// Keld's replacements for Kafka's scripts. Holds a directory of symlinks to the `keld` binary,
+    /// each named after one script.
     Keld(PathBuf),
 }
 

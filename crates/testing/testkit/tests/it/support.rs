@@ -151,7 +151,8 @@ pub(crate) struct Member<'a> {
     pub(crate) consumer: String,
 }
 
-/// Polls every member in turns until the assignments satisfy `wanted`; returns what was read.
+/// Polls each consumer in `members` in turn until their partition assignments satisfy `wanted`.
+/// Returns the records that the polls received.
 #[track_caller]
 pub(crate) fn until_assigned(
     members: &mut [Member<'_>],

@@ -40,9 +40,9 @@ impl Collector {
         Self { _process: Killed(process), port, told }
     }
 
-    /// Returns the telemetry items that the mock OpenTelemetry collector received at the URL
-    /// `path`. `scopes` and `items` name the JSON fields that hold them. Each OTLP message has one
-    /// resource with one scope.
+    /// Returns the metrics or spans that the mock OpenTelemetry collector received at the URL
+    /// `path`. In the OTLP JSON, `scopes` names the field that lists the scopes, and `items` the
+    /// field within a scope that lists the items. Each message has one resource with one scope.
     fn told(&self, path: &str, scopes: &str, items: &str) -> Vec<Value> {
         let told = self.told.lock().expect("no panic").clone();
         let of = told.into_iter().filter(|line| line["path"] == path).flat_map(|line| {

@@ -3,7 +3,7 @@
 mod cluster;
 mod faults;
 mod fixture;
-mod kafka;
+mod kafka_interop;
 mod lifecycle;
 mod restore;
 mod status_output;

@@ -44,7 +44,7 @@ fn kept(node: &TestNode) -> Vec<String> {
     listed.as_array().expect("a list").iter().map(name).collect()
 }
 
-/// The number of directories of `topic` in the node's first log directory.
+/// The number of partition directories of `topic` in the node's first log directory.
 fn directories(node: &TestNode, topic: &str) -> usize {
     let entries = std::fs::read_dir(node.log_dir()).expect("the log directory").flatten();
     entries.filter(|it| it.file_name().to_string_lossy().starts_with(&format!("{topic}-"))).count()

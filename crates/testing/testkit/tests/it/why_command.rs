@@ -7,7 +7,8 @@ use serde_json::Value;
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 
-/// A producer that writes records with one key until it is dropped.
+/// A background `keld produce` process that keeps writing records with the same key. Dropping it
+/// stops the process.
 struct Writer([Child; 2]);
 
 impl Writer {

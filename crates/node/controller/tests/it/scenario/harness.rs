@@ -679,8 +679,9 @@ fn options_of(given: &ParsedCommand<'_>) -> String {
     })
 }
 
-/// Checks the invariants that hold in every state of the cluster metadata: I8 and I9 in
-/// `docs/design/simulation.md`, and those of `PartitionRegistration`.
+/// Asserts that every partition in the cluster metadata is consistent. For example, its leader is
+/// active and in the ISR, and its ISR and eligible leader replicas (ELR) are disjoint. See I8 and
+/// I9 in `docs/design/simulation.md`, and the invariants of `PartitionRegistration`.
 fn check(image: &ClusterImage) {
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter() {

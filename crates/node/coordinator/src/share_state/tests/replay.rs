@@ -1,5 +1,6 @@
-//! Invariant I14 for share state: the live state equals a replay of the log, pruned or not. Also
-//! checks that fenced leaders cannot write.
+//! Randomized test that the share coordinator's in-memory state equals the state rebuilt from its
+//! log, with or without the superseded records (invariant I14). Also checks that fenced partition
+//! leaders cannot write.
 
 use super::harness::{World, digest, partition};
 use crate::ReplyToken;
@@ -80,7 +81,8 @@ type Open = (&'static str, TopicIdPartition, ShareStateOperation);
 #[derive(Default)]
 struct History {
     open: BTreeMap<ReplyToken, Open>,
-    /// The last confirmed state epoch and leader epoch of each share partition.
+    /// For each share partition, the state epoch and leader epoch of the last request that the
+    /// share coordinator confirmed to the test.
     told: BTreeMap<(&'static str, TopicIdPartition), (i32, i32)>,
 }
 

@@ -49,8 +49,8 @@ impl TestShareGroup {
         self.asked.extend(answer.request);
     }
 
-    /// Answers the group's pending requests to initialize share partition state, with success if
-    /// `is_done` is set.
+    /// Acts as the share coordinator and answers the group's pending InitializeShareGroupState
+    /// requests. They succeed if `is_done` is true, and fail otherwise.
     pub(super) fn begin(&mut self, world: &mut World, group: &str, is_done: bool) {
         for request in std::mem::take(&mut self.asked) {
             let partitions: Vec<TopicIdPartition> = request

@@ -196,7 +196,7 @@ impl Runner {
             .fold(text, |text, (id, name)| text.replace(&format!("{id:?}"), &name))
     }
 
-    /// Formats partitions by topic name.
+    /// Formats partitions as `[topic-0 topic-1]`. A deleted topic is shown by its ID.
     fn shared_places(&self, places: impl Iterator<Item = (TopicId, i32)>) -> String {
         let texts = places.map(|(id, partition)| {
             let topic = self.world.topics.topic_by_id(id);

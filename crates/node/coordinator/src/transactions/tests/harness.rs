@@ -1,4 +1,4 @@
-//! A test harness with a shard, an in-memory log and a manual clock.
+//! A test harness that runs the coordinator on an in-memory log, with a manual clock.
 
 use crate::record::CoordinatorRecord;
 use crate::transactions::{
@@ -33,8 +33,9 @@ pub(super) struct World {
     /// there are transaction markers to write.
     runner: Option<ReplyToken>,
     owes_producer_id: bool,
-    /// The test's unanswered calls to the coordinator in the role of the broker, by reply token.
-    /// For a call that reports written transaction markers, the value is that transaction.
+    /// The calls that the test, acting as the broker, has made to the coordinator and that have no
+    /// reply yet. They are keyed by reply token. If a call reported that a transaction's markers
+    /// were written, the value is that transaction.
     reports: BTreeMap<ReplyToken, Option<EndedTransaction>>,
 }
 
@@ -223,7 +224,8 @@ impl World {
     }
 }
 
-/// Compacts the first `prefix` records as the log cleaner would.
+/// Simulates log compaction of the first `prefix` records of `log`, keeping the latest record of
+/// each key. With `drops_tombstones`, tombstones are removed too.
 pub(super) fn compact(log: &[Entry], prefix: usize, drops_tombstones: bool) -> Vec<Entry> {
     let (dirty, rest) = log.split_at(prefix.min(log.len()));
     let latest: BTreeMap<_, _> =

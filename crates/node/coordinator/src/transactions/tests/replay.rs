@@ -1,4 +1,5 @@
-//! Invariant I14 for transactions, and producer fencing.
+//! Randomized test that the transaction coordinator's in-memory state equals the state rebuilt from
+//! its log (invariant I14), and that old producers are fenced.
 //!
 //! Random histories of three transactional IDs cover new, retrying and zombie producers, epoch
 //! exhaustion, failed appends, late commits, late markers and coordinator failovers. A violation
@@ -70,9 +71,8 @@ struct History {
     open: BTreeMap<ReplyToken, Open>,
     /// Every producer ID and epoch returned for each transactional ID, in order.
     told: [Vec<Producer>; 3],
-    /// The outcome that the coordinator confirmed to each producer that ended a transaction: `true`
-    /// for a commit, `false` for an abort. Each key is a pair of the transactional ID's index in
-    /// the test and the producer's ID and epoch.
+    /// For each transaction whose EndTxn succeeded, whether it was a commit (`true`) or an abort.
+    /// The key is the index of the test's transactional ID, with the producer's ID and epoch.
     promised: BTreeMap<(usize, Producer), bool>,
     /// Whether each transaction committed (`true`) or aborted. The key is the transactional ID, and
     /// the producer ID and epoch in the transaction's markers.

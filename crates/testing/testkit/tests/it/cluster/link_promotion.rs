@@ -34,8 +34,9 @@ fn await_no_lag(at: &str) {
     });
 }
 
-/// Asserts that promoting a cluster link's mirror topic to a writable topic is blocked. It retries
-/// until an attempt times out with `reason` in its error, and no attempt may succeed.
+/// Asserts that `keld link promote`, which makes mirror topics writable, is blocked on the cluster
+/// at address `at`. Repeats the command until it fails with `reason` in its output. It must never
+/// succeed.
 #[track_caller]
 fn assert_promotion_waits(at: &str, reason: &str) {
     eventually(&format!("promote waits because {reason}"), || {

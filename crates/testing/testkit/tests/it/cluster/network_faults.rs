@@ -4,7 +4,7 @@ use super::{Stage, hold};
 use keld_testkit::{Client, ClusterPlan, eventually};
 use std::time::Duration;
 
-/// The direction in which a node is cut off from all others.
+/// Which of a node's traffic a simulated network partition blocks: outgoing, incoming or both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cut {
     Sends,

@@ -8,8 +8,8 @@ use std::time::Duration;
 /// How long the network partition lasts after the other nodes have taken over.
 const APART: Duration = Duration::from_secs(1);
 
-/// Runs `scenario` in a subprocess with its own network namespace. Holds the `MACHINE` lock
-/// meanwhile, so that the CPU starvation scenario does not run.
+/// Runs the test `scenario` in a subprocess with its own network namespace. Meanwhile it holds the
+/// `MACHINE` lock, which keeps the test that overloads the CPUs from running.
 #[track_caller]
 fn on_switch(scenario: impl FnOnce()) {
     let _share = share();
@@ -91,8 +91,9 @@ fn the_active_controller_is_unplugged() {
     });
 }
 
-/// Drops packets in one direction between a leader and the other nodes. Clients can reach all
-/// nodes.
+/// Tests a one-way network partition between a partition leader and the other nodes. It drops the
+/// leader's outgoing packets if `leader_sends` is set, and its incoming packets otherwise. Clients
+/// can reach all nodes.
 fn one_direction_is_lost(leader_sends: bool) {
     let mut stage = stage(3);
     let leader = stage.leader(0);

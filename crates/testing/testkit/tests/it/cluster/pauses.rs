@@ -102,7 +102,8 @@ fn two_of_five_brokers_stand_still_for_15_seconds() {
     assert!(silence.length_ms < SILENCE_MS, "{silence:?}");
 }
 
-/// The leader runs only a quarter of the time, as on an overloaded host, and must not be fenced.
+/// Tests that a partition leader is not fenced when its process is paused for three quarters of the
+/// time, as on an overloaded host.
 #[test]
 fn a_leader_that_runs_in_fits_stays_the_leader() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));

@@ -44,8 +44,8 @@ impl Move {
         state.replicas.len() == 4 && !state.isr.contains(&self.newcomer)
     }
 
-    /// Heals the network, and waits until the reassignment completes and the removed replica is
-    /// deleted from disk.
+    /// Restores the network between the brokers, and waits until partition 0 has its target
+    /// replicas and all of them are in sync.
     #[track_caller]
     fn ends(&self, stage: &Stage) {
         stage.cluster.network().heal();

@@ -23,7 +23,7 @@ pub(super) struct Target<'a> {
     /// The plaintext bootstrap address of the cluster that is not under test: Kafka's when Keld is
     /// checked, and Keld's when Kafka is.
     pub(super) other_bootstrap: String,
-    /// The URL of the cluster's console.
+    /// The URL of the web console for the cluster under test.
     pub(super) url: String,
     pub(super) node: &'a TestNode,
 }

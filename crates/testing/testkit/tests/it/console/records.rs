@@ -1,4 +1,5 @@
-//! Browser check of a topic's header, record columns and exports.
+//! Browser tests of the web console's topic page: the page header, the columns of the record table
+//! and record exports.
 
 use serde_json::{Value, json};
 

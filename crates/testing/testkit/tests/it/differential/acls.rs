@@ -33,9 +33,9 @@ use std::net::Ipv4Addr;
 const OPERATOR: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GUEST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// The topics of the ACL tests. The restricted guest client may read `read`, write `write` and
-/// describe `describe`, and has no permission on `hidden`. On `both`, one ACL allows all operations
-/// and another denies READ.
+/// The topics of the ACL tests, named after the permission that the restricted test client has on
+/// them. For example, it may read the topic `read`, and has no permission on `hidden`. On `both`,
+/// one ACL allows all operations and another denies READ.
 const TOPICS: [&str; 6] = ["read", "write", "describe", "hidden", "both", "team.a"];
 
 fn acl(host: Ipv4Addr, resource: (ResourceType, &str), operation: AclOperation) -> Acl {

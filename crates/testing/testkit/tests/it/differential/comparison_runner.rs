@@ -1,4 +1,5 @@
-//! Sends each request to both brokers and compares the responses.
+//! The core of the differential tests: sends each request to a Kafka broker and a Keld broker, and
+//! compares the responses.
 
 use super::flatten_response::flatten;
 use super::known_differences::{self, KnownDifference};
@@ -368,9 +369,9 @@ impl Pair {
     /// Starts a Kafka broker and a Keld broker with additional `properties`. `differences` lists
     /// where their responses may differ.
     ///
-    /// `layouts` says whether the controller is combined or dedicated, first for Keld and then for
-    /// Kafka. If the layout must make no difference to clients, Kafka can run combined, which saves
-    /// two JVM starts.
+    /// `layouts` says whether each one's controller runs in the broker's process or in its own,
+    /// first for Keld and then for Kafka. Running Kafka in one process saves two JVM starts, and is
+    /// enough when the layout must make no difference to clients.
     pub(crate) fn start(
         properties: &[(&str, &str)],
         layouts: [Layout; 2],

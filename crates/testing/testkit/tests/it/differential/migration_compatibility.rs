@@ -1,5 +1,6 @@
-//! Behaviour that a migration from Kafka depends on: defaults and validation with a dedicated
-//! controller, reading one's own writes, size limits, and group protocol migration.
+//! Compares Kafka and Keld on behaviour that matters when migrating: config defaults and validation
+//! with a dedicated controller, read-your-writes consistency, size limits, and switching the group
+//! protocol.
 
 use super::comparison_runner::{Pair, Side};
 use super::configs::{BROKER, BROKER_LOGGER, GROUP, SET, TOPIC, change, describe};
@@ -167,7 +168,8 @@ fn disabled_migration(pair: &mut Pair) {
     }
 }
 
-/// A static classic member that replaces the last consumer protocol member makes the group classic.
+/// Compares how Kafka and Keld downgrade a consumer group to a classic group. The downgrade happens
+/// when a static classic-protocol member replaces the last member that uses the consumer protocol.
 pub(crate) fn static_rollback(pair: &mut Pair) {
     let group = "rolled-back";
     join_as_consumer(pair, group, Some("i"));
@@ -180,7 +182,8 @@ pub(crate) fn static_rollback(pair: &mut Pair) {
     consumer_groups::describe(pair, "rolled back", group);
 }
 
-/// The first response of a share session lists the partitions that have no records.
+/// Compares Kafka and Keld on the first ShareFetch response of a share session, which must also
+/// list the partitions that have no records.
 fn first_share_fetch(pair: &mut Pair) {
     use wire::share_fetch_request::{FetchPartition, FetchTopic};
     let heartbeat = |side: &Side| wire::ShareGroupHeartbeatRequest {

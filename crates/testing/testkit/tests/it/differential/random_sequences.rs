@@ -23,7 +23,7 @@ use keld_wire::{Response, Str};
 const HISTORIES: u64 = 50;
 /// The number of steps in each random request sequence.
 const STEPS: usize = 16;
-/// Topics, and how many partitions each has.
+/// The name and partition count of each topic that the random request sequences use.
 const TOPICS: [(&str, i32); 2] = [("history-one", 3), ("history-two", 2)];
 
 /// One random request sequence in progress: its name, its random generator, and the Kafka and Keld

@@ -38,7 +38,8 @@ const TOPIC: &str = "transacted";
 const PRODUCE_ANNOUNCED: i16 = 11;
 const END_ANNOUNCED: i16 = 4;
 
-/// The most recently assigned producer ID and epoch.
+/// Returns the transactional producer ID and epoch that this broker (Kafka or Keld) last returned
+/// to the test.
 pub(crate) fn producer(side: &Side) -> (i64, i16) {
     let epoch = i16::try_from(side.number("transactional epoch")).expect("an epoch");
     (side.number("transactional producer"), epoch)

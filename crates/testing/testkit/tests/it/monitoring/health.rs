@@ -89,9 +89,10 @@ fn workloads_need_attention_without_blocking_a_restart() {
     });
 }
 
-/// Tests that idle pipes are not reported as lagging. A source pipe that runs on one node, such as
-/// `postgres`, is assigned a partition only to elect that node. A sink pipe on a transactional
-/// topic is caught up even though a transaction marker follows its last record.
+/// Tests that the health report shows no consumer lag for idle pipes (built-in connectors). A
+/// single-node source pipe, such as `postgres`, uses a group's partition assignment only to choose
+/// its node, and consumes nothing. A sink pipe must count as caught up when only a transaction
+/// marker follows its last record.
 fn pipes_have_no_lag_of_their_own(bootstrap: &str, directory: &str) {
     run(bootstrap, "topic create payments");
     std::fs::write(format!("{directory}/in.log"), "one\ntwo\n").expect("written");

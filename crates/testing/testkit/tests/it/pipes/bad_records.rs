@@ -1,4 +1,5 @@
-//! A record that its topic would reject goes to the dead-letter topic, and the source continues.
+//! Tests source pipes (built-in connectors) with records that the destination topic would reject.
+//! Such a record goes to the dead-letter topic, and the pipe continues.
 
 use super::topic_to_topic::await_records;
 use super::{create, node, read, try_read};

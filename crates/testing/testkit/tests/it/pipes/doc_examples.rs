@@ -22,10 +22,12 @@ const PAGE: &str = concat!(
     include_str!("../../../../../../docs/pipes/topic-to-topic.md"),
 );
 
-/// The ports in the docs, which may be in use on this machine.
+/// The ports that the documentation's examples listen on. The test replaces them, because they may
+/// be in use on this machine.
 const PORTS: [&str; 4] = ["8088", "4317", "4318", "5514"];
 
-/// Runs a code block in a directory, and returns its output.
+/// Runs the code block `block` from the documentation in the directory `folder`, and returns its
+/// output. It runs with Python if `kind` is `python`, and with Bash otherwise.
 fn run(node: &TestNode, folder: &Path, kind: &str, block: &str) -> String {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let keld = setup::keld_binary().expect("the binary");

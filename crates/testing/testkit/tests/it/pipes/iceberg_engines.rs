@@ -1,6 +1,6 @@
 //! PyIceberg and DuckDB read each kind of table, in a directory and through a REST catalog.
 
-mod lake;
+mod fixture;
 mod spark;
 
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use keld_testkit::eventually;
 use serde_json::{Value, json};
 
-use self::lake::Lake;
+use self::fixture::Lake;
 use super::try_read;
 use crate::transactions::commands::keld;
 

@@ -18,8 +18,8 @@ use std::thread;
 const ROTATION: u64 = 1500;
 
 /// Writes numbered lines to a log file and rotates it, until `is_over` is set. Returns the number
-/// of lines. `copied` returns how many lines the pipe has delivered, and the writer stays a few
-/// files ahead of it.
+/// of lines. The callback `copied` reports how many lines the file source connector has delivered,
+/// so that this writer stays only a few files ahead.
 fn write_lines(folder: &Path, copied: impl Fn() -> usize, is_over: &AtomicBool) -> u64 {
     let path = folder.join("shop.log");
     let (mut number, mut rotation) = (0, 0);
@@ -66,7 +66,8 @@ fn send(at: &str, answered: &AtomicU64, is_over: &AtomicBool) -> u64 {
     number
 }
 
-/// Counts the occurrences of each trailing number in `texts`.
+/// Parses the number at the end of each string in `texts`, and returns how often each number
+/// occurs.
 fn numbers(texts: &[String]) -> BTreeMap<u64, u32> {
     let mut found = BTreeMap::new();
     for text in texts {

@@ -56,8 +56,9 @@ const CASES: &[(&str, Result<&str, &str>)] = &[
     ("user=anna sslmode=require sslcert=/etc/passwd", Err("keld.pipes.folders")),
 ];
 
-/// Creates a sink pipe with `settings` that copies the topic `probe` to a new table `name`. A
-/// column default in that table records what kind of connection inserted each row.
+/// Tests connecting to PostgreSQL with the sink connector options `settings`, by copying the topic
+/// `probe` to a new table `name`. A column default in that table records the kind of connection,
+/// such as TLS, that inserted each row.
 fn probe(
     node: &TestNode,
     database: &Database,

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 const ROWS: usize = 3000;
 const ROUNDS: usize = 30;
 
-/// Replays change records. Returns the resulting rows by key and the count of each kind of change.
+/// Applies CDC events, given as lines of a key, a tab and a value, to an empty table. Returns the
+/// resulting rows by primary key, and the number of events of each operation type.
 fn added_up(lines: &[String]) -> (BTreeMap<i64, String>, BTreeMap<String, usize>) {
     let (mut rows, mut counts) = (BTreeMap::new(), BTreeMap::new());
     for line in lines {
@@ -160,8 +161,8 @@ fn a_failed_snapshot_of_listed_tables_names_the_missing_grant() {
     repeat_failed_snapshot(&settings, "run GRANT SELECT ON public.orders TO reader;");
 }
 
-/// Tests that a PostgreSQL source pipe repeats a failed snapshot. Revoking a privilege makes the
-/// snapshot fail with `error`, and the privilege is then granted again.
+/// Tests that a PostgreSQL CDC source retries a table snapshot that failed. The test revokes a
+/// privilege, waits for the snapshot to fail with `error`, and then grants the privilege again.
 fn repeat_failed_snapshot(settings: &[&str], error: &str) {
     let [root, data] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
     let database = Database::start(data.path());

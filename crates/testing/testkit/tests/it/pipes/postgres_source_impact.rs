@@ -67,7 +67,8 @@ impl Fixture {
         keld(&self.node, &["pipe", "resume", pipe], "").expect("resumed");
     }
 
-    /// Inserts rows 2 and 3, updates row 2 and deletes row 3.
+    /// Produces one change of each kind in the PostgreSQL `table`: inserts the rows with IDs 2 and
+    /// 3, updates row 2 and deletes row 3.
     #[track_caller]
     fn change(&self, table: &str) {
         self.database.sql(&format!(

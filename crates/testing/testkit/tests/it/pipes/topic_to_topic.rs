@@ -6,7 +6,8 @@ use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually, now_ms};
 use serde_json::{Value, json};
 
-/// Waits until the committed records of `topic` are `expected`.
+/// Waits until `topic` holds exactly the records in `expected`, when they are read with
+/// `read_committed` and printed with the kcat format string `format`.
 #[track_caller]
 pub(super) fn await_records(node: &TestNode, topic: &str, format: &str, expected: &[&str]) {
     eventually(&format!("{topic} has its records"), || {
@@ -15,7 +16,8 @@ pub(super) fn await_records(node: &TestNode, topic: &str, format: &str, expected
     });
 }
 
-/// The committed records of a topic as JSON, without their positions.
+/// Reads `topic` with `read_committed`, and returns its records as JSON. The `topic` and `offset`
+/// fields are cleared, so that records of different topics can be compared.
 fn contents(node: &TestNode, topic: &str) -> Result<Vec<Value>, String> {
     let words = ["consume", topic, "-o", "beginning", "-e", "-J", "--read-committed"];
     let record = |line: &str| {

@@ -1,4 +1,5 @@
-//! Schema support in the command line, and writes that the registry rejects.
+//! Tests the schema features of the `keld` command line, and writes that the Schema Registry
+//! rejects.
 
 use super::{call, node_with_registry, registry};
 use crate::transactions::commands::keld;

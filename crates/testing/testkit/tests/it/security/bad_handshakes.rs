@@ -1,4 +1,5 @@
-//! Incomplete and invalid handshakes must not affect normal clients.
+//! Tests that clients that send incomplete or invalid connection handshakes do not affect normal
+//! clients.
 
 use super::fixture::SecuredNode;
 use super::writes_and_reads;

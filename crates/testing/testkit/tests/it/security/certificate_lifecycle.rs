@@ -74,7 +74,8 @@ impl TlsNode {
         });
     }
 
-    /// Sets options of the listener `SSL` dynamically.
+    /// Changes `options` of the listener named `SSL` at run time with `kafka-configs`. Returns
+    /// whether the command succeeded, and its output.
     fn alter(&self, options: &[(&str, &str)]) -> (bool, String) {
         let option = |(name, value): &(&str, &str)| format!("listener.name.ssl.{name}={value}");
         let options = options.iter().map(option).collect::<Vec<_>>().join(",");

@@ -1,4 +1,5 @@
-//! Console users have the same credentials and permissions as their Kafka clients.
+//! Tests that users log in to the web console with their Kafka credentials, and that their Kafka
+//! ACLs apply there.
 
 use super::fixture::{PASSWORD, SecuredNode};
 use crate::console::{Visitor, console, keld};

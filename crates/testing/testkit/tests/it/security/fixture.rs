@@ -125,8 +125,8 @@ impl SecuredNode {
         path.display().to_string()
     }
 
-    /// Replaces the node's certificate with the one that the CA in the subdirectory `authority`
-    /// issued.
+    /// Replaces the test node's certificate with one issued by another CA. `authority` names the
+    /// subdirectory that holds that CA's files.
     pub(super) fn renew_node_by(&self, authority: &str) {
         let from: PathBuf = self.node.directory().join(authority).join("node.pem");
         fs::copy(from, self.certificate("node")).expect("copied");

@@ -123,7 +123,8 @@ fn a_certificate_has_its_own_acls_on_every_broker() {
     });
 }
 
-/// Asks the listener at `address` to act as `User:root`, and returns the error code.
+/// Sends an ApiVersions request to `address` with the tagged field that asks the broker to treat
+/// the connection as `User:root`. Returns the response's error code.
 fn impersonate_root(address: &str, incarnation_id: &str) -> ErrorCode {
     let mut field = Encoder::new();
     field

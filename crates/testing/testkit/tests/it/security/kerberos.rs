@@ -107,7 +107,7 @@ fn client_file(kdc: &Kdc, name: &str, login: &str) -> String {
 struct Cluster {
     first: Node,
     _second: Node,
-    /// The first node's client listener.
+    /// The address of the client listener on node 1 of the Kerberos test cluster.
     address: String,
     /// The address of the first node's listener on which SASL sessions expire after two seconds.
     short_sessions: String,

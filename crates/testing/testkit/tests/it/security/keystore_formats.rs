@@ -152,8 +152,8 @@ impl Server {
 
 /// One TLS connection attempt of a test client, and whether it is expected to succeed.
 struct Attempt {
-    /// The path of the client's properties file. Its name describes the connection attempt in test
-    /// failures.
+    /// The path of the client's properties file. Test failures print the file name to identify the
+    /// connection attempt.
     file: String,
     address: String,
     is_accepted: bool,

@@ -45,7 +45,9 @@ fn acl(node: &TestNode, words: &[&str]) -> String {
     told
 }
 
-/// Changes one byte of a record on a stopped node's disk and fixes the batch checksums.
+/// Corrupts the record with the value `value` in a stopped node's log by flipping one bit.
+/// Recomputes the batch checksums, so that the log still looks valid. `partition` is the name of
+/// the partition's directory.
 fn flip(node: &TestNode, partition: &str, value: &str) {
     let path = node.log_dir().join(partition).join("00000000000000000000.log");
     let mut bytes = fs::read(&path).expect("a segment");

@@ -26,8 +26,8 @@ const NODE_BYTES_MAX: u64 = 256 << 20;
 /// The default memory budget for requests, in bytes, on a node limited to `NODE_BYTES_MAX` of
 /// memory.
 const REQUEST_BYTES_MAX: &str = "67108864";
-/// The request latency that the overload test always accepts, however low the latency was without
-/// load.
+/// The latency below which the overload test counts a request as unaffected, even if it was much
+/// faster without load.
 const UNNOTICED: Duration = Duration::from_millis(25);
 
 fn rounds() -> usize {
@@ -90,7 +90,7 @@ impl Normal {
 /// The signal that stops the clients that overload the node in this test.
 #[derive(Default)]
 struct End {
-    /// Number of abusive clients that have started.
+    /// The number of clients that have started to overload the node.
     begun: AtomicUsize,
     has_come: Mutex<bool>,
     told: Condvar,

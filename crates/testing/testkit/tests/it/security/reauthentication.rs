@@ -29,7 +29,8 @@ impl Login {
         Self("OAUTHBEARER", format!("n,,\x01auth=Bearer {token}\x01\x01"))
     }
 
-    /// Authenticates on a new connection, and returns it with the session lifetime.
+    /// Opens a new connection to the node `place` and authenticates with SASL. Returns the
+    /// connection and its session lifetime in milliseconds.
     fn open(&self, place: &SecuredNode) -> (Connection, i64) {
         let mut connection = Connection::open(&place.address("OPEN")).expect("connects");
         let answer = self.on(&mut connection);

@@ -14,7 +14,8 @@ use keld_testkit::{
     TestCluster, TestNode, Workload, eventually,
 };
 
-/// A topic under constant load, so that an upload is in flight at most times.
+/// The name of a tiered topic that the test writes to continuously, so that a segment upload is in
+/// progress at most times.
 const LOADED: &str = "loaded";
 
 fn rounds() -> usize {

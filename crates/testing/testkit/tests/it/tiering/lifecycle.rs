@@ -33,7 +33,8 @@ struct Fixture {
     http: String,
     store: TempDir,
     client: Driver,
-    /// The timestamp of offset 0. Records are one hour apart.
+    /// The timestamp of the test topic's first record, in Unix milliseconds. Its records are one
+    /// hour apart.
     first_ms: i64,
 }
 

@@ -119,8 +119,9 @@ fn write(driver: &mut Driver, producer: &str) {
     }
 }
 
-/// Writes a committed and an aborted transaction that overlap, then one plain record. Returns all
-/// committed records so far: three per round and partition.
+/// Writes one round of test data to each partition: a committed and an aborted transaction that
+/// overlap, then one non-transactional record. Returns each partition's committed records,
+/// including those of earlier rounds. Each round adds three.
 fn write_round(driver: &mut Driver, round: usize) -> [Vec<Value>; 3] {
     write(driver, "aborts");
     write(driver, "commits");

@@ -7,7 +7,7 @@ use keld_testkit::{Client, eventually, free_port, setup, start_browser};
 use serde_json::{Value, json};
 use std::process::{Child, Command, Stdio};
 
-/// A process that is killed when the test ends.
+/// A child process that is killed when this value is dropped.
 struct Running(Child);
 
 impl Drop for Running {

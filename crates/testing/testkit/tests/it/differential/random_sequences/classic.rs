@@ -8,7 +8,8 @@ use keld_types::ErrorCode;
 use keld_wire::messages::{DescribeGroupsRequest, HeartbeatRequest, SyncGroupRequest};
 use keld_wire::{Response, Str};
 
-/// Clears the member ID after a successful LeaveGroup.
+/// Clears the member ID that the test has stored for this broker (Kafka or Keld), if `response` is
+/// a successful LeaveGroup response.
 fn forget(side: &mut Side, response: &Response) {
     if let Response::LeaveGroup(found) = response
         && found.members.iter().all(|member| member.error_code == ErrorCode::NONE)

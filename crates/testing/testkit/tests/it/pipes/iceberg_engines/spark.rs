@@ -6,7 +6,7 @@
 use keld_testkit::{eventually, setup};
 use serde_json::json;
 
-use super::lake::{Lake, LineProcess};
+use super::fixture::{Lake, LineProcess};
 use super::{BEARER, UNCHANGED, change, start_released_table};
 
 fn spark(lake: &Lake) -> LineProcess {

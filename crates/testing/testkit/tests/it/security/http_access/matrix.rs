@@ -37,8 +37,8 @@ struct Case<'a> {
     exposure: Exposure,
     /// The HTTP status that an authorized user must get. `None` accepts any 2xx status.
     status: Option<u16>,
-    /// Whether the brokers that serve the request require another ACL, in addition to the one that
-    /// the HTTP route itself checks.
+    /// Whether a user needs a second ACL for this request to succeed. The HTTP route checks one
+    /// ACL, and the brokers to which it forwards the request may check another.
     needs_more: bool,
 }
 
@@ -97,7 +97,7 @@ fn matrix_file() -> String {
     std::fs::read_to_string(path).expect("the file")
 }
 
-/// Splits a line at spaces. The last column is the rest of the line.
+/// Splits `line` at spaces into `COUNT` columns. The last column takes the rest of the line.
 fn columns<const COUNT: usize>(line: &str) -> [&str; COUNT] {
     let mut columns = line.splitn(COUNT, ' ');
     [(); COUNT].map(|()| columns.next().unwrap_or_default())

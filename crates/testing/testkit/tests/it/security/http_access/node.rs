@@ -126,8 +126,9 @@ impl HttpNode {
         send(&self.registry, method, path, self.login(user).as_deref(), body)
     }
 
-    /// Creates the topic `payroll`, its subject with the schema ID 1, and two sources that write to
-    /// the topic. All belong to `admin`.
+    /// Creates the protected resources of the HTTP access tests, all as the user `admin`. They are
+    /// the topic `payroll`, its value schema (ID 1), and an HTTP and an OTLP source connector that
+    /// write to the topic.
     pub(super) fn create_examples(&self) {
         self.run(&["topic", "create", "payroll", "-p", "1"]);
         self.run(&["topic", "create", "orders", "-p", "1"]);

@@ -67,9 +67,9 @@ fn write_and_tier(cluster: &TestCluster, leader: i32, ledger: &mut Ledger, clien
     ledger.await_tiered(&cluster.node(leader).bootstrap());
 }
 
-/// Waits until the sealed segments of the non-transactional partition exist only in remote storage.
-/// Returns its log start, local log start, last tiered and first pending upload offsets, from
-/// ListOffsets.
+/// Waits until all closed segments of the test topic's partition 1 exist only in remote storage.
+/// Returns four offsets from ListOffsets: the log start, the local log start, the last tiered
+/// offset and the first offset that is not uploaded yet.
 fn tier_offsets(cluster: &TestCluster, ledger: &Ledger) -> [i64; 4] {
     eventually("the tiers meet", || {
         let list = |spec| list_offset(&cluster.node(1).bootstrap(), &ledger.topic, 1, spec);

@@ -1,4 +1,5 @@
-//! Applies log records to the shard. This is the only way that persistent state changes.
+//! Applies `__consumer_offsets` records to the group coordinator's state. This is the only way that
+//! persistent state changes.
 
 use super::GroupShard;
 use crate::classic::ClassicGroup;

@@ -3,7 +3,7 @@
 use super::GroupShard;
 use keld_types::{GroupId, Offset, PartitionIndex, TopicId, TopicName};
 
-/// A group and its position in each topic that it has offsets for.
+/// A group with its committed offsets in each topic, for measuring consumer lag.
 #[derive(Clone, Debug)]
 pub struct GroupPositions {
     /// The group ID.
@@ -21,18 +21,19 @@ pub struct GroupPositions {
 pub struct TopicPositions {
     /// The topic name.
     pub name: TopicName,
-    /// Whether a member subscribes to the topic. For a share group, whether it has any member.
+    /// Whether any member of the group subscribes to this topic. For a share group, it is true
+    /// whenever the group has members.
     pub is_subscribed: bool,
     /// The time of the latest commit, in Unix milliseconds. `None` for a share group.
     pub last_commit_ms: Option<i64>,
-    /// The committed offsets. They are `None` for a share group, whose start offsets are with the
-    /// share coordinator.
+    /// The group's committed offset for each partition. The offset is `None` for a share group,
+    /// whose start offsets are stored by the share coordinator.
     pub offsets: Vec<(PartitionIndex, Option<Offset>)>,
 }
 
 impl GroupShard {
-    /// Lists all groups with their positions. `topic_id` looks up a topic's current ID, because the
-    /// offsets of a deleted topic are removed only some time later.
+    /// Lists all groups with their committed offsets. `topic_id` looks up a topic's current ID by
+    /// name. It is used to skip the offsets of deleted topics, which stay stored for a while.
     pub fn positions(
         &self,
         topic_id: impl Fn(&TopicName) -> Option<TopicId>,

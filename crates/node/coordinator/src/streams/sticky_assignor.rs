@@ -44,9 +44,9 @@ fn tasks_of(
     tasks.collect()
 }
 
-/// Tracks the limit on tasks per member during assignment. The limit is the number of remaining
-/// tasks divided by the number of remaining members, rounded up. A member that reaches the limit is
-/// removed from both counts, along with its tasks.
+/// The maximum number of tasks that the sticky assignor gives to one member: the remaining tasks
+/// divided by the remaining members, rounded up. When a member reaches this quota, it and its tasks
+/// no longer count as remaining.
 #[derive(Debug)]
 struct Quota {
     tasks: usize,
@@ -58,8 +58,8 @@ impl Quota {
         if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) }
     }
 
-    /// Records that a group member now has `count` tasks. If that reaches the limit per member, the
-    /// member and its tasks are excluded when the limit for the other members is computed.
+    /// Tells the per-member task quota that a member now has `count` tasks. If the member has
+    /// reached the quota, the quota is recomputed from the remaining members and tasks.
     fn filled(&mut self, count: usize) {
         if count == self.each() {
             self.members = self.members.saturating_sub(1);
@@ -83,9 +83,9 @@ impl Process {
     }
 }
 
-/// Sort key that ranks the members that have a local copy of a task's state, lowest is best.
-/// Members with the task as a standby come first, then those with a higher task offset, then those
-/// with a lower member index.
+/// The sort key with which the task assignor chooses among members that already have a task's state
+/// on disk. The lowest key is the best. Members that run the task as a standby come first, then
+/// those whose state is more up to date, then those with a lower index.
 type Ranked = (bool, Reverse<i64>, usize);
 
 struct AssignmentBuilder<'a> {
@@ -185,8 +185,9 @@ impl<'a> AssignmentBuilder<'a> {
         best
     }
 
-    /// Returns the index of the least loaded member of the least loaded process. If `apart` is set,
-    /// skips processes that are already assigned `task`.
+    /// Picks the Kafka Streams process with the fewest tasks per member, and returns the index of
+    /// its member with the fewest tasks. If `apart` is set, skips processes that are already
+    /// assigned `task`.
     fn least(&self, task: &Task, apart: bool) -> Option<usize> {
         let free = self.processes.values().filter(|it| !apart || !it.tasks.contains(task));
         let process = free.min_by(|one, other| one.compare(other))?;
@@ -258,8 +259,9 @@ mod tests {
         BTreeMap::from([(Arc::from("0"), Subtopology { tasks, is_stateful })])
     }
 
-    /// Runs the task assignor repeatedly as members join, with `joins` giving the member count of
-    /// each round. Returns the partition numbers of each member's active and standby tasks.
+    /// Simulates a growing streams group: runs the task assignor once per entry of `joins`, with
+    /// that many members. Returns the partition numbers of each member's active and standby tasks
+    /// after the last run.
     fn rounds(processes: &[&str], joins: &[usize], standbys: usize) -> Vec<(Vec<i32>, Vec<i32>)> {
         let mut held: Vec<Tasks> = Vec::new();
         for count in joins {

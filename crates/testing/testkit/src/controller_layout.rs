@@ -47,8 +47,9 @@ impl Layout {
 /// The options of a `server.properties`, by name.
 pub(crate) type Options = BTreeMap<String, String>;
 
-/// Splits the options of a combined node 1 into those of a broker 1 and those of its dedicated
-/// controller, which keeps its data in `controller_dir`.
+/// Splits the options of a node that is both broker and controller into options for two processes.
+/// Returns those of the broker, which keeps node ID 1, and those of the controller, which keeps its
+/// data in `controller_dir`.
 pub(crate) fn split(combined: &Options, controller_dir: &Path) -> [Options; 2] {
     let (mut broker, mut controller) = (combined.clone(), combined.clone());
     let get = |name: &str| combined.get(name).map_or("", String::as_str);
