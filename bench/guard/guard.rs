@@ -211,8 +211,8 @@ fn encode(response: &Response, version: i16) -> Encoded {
     out.finish()
 }
 
-/// Encodes `response` once before the measurement and returns it. This keeps the allocator's setup
-/// of its first page for each size class out of the instruction count.
+/// Encodes `response` once as a warm-up, and returns it. The allocator then has its first pages set
+/// up, so that work does not add to the measured instruction count.
 fn warm(response: Response, version: i16) -> Response {
     drop(black_box(encode(&response, version)));
     response

@@ -1,4 +1,5 @@
-//! A client's ack times around a marked event, such as a broker failure.
+//! Analyses the times at which a producer received acks before and after an injected event, such as
+//! a broker failure.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use crate::metric::Metrics;
 /// failover.
 pub(crate) const WINDOW: Duration = Duration::from_millis(100);
 
-/// How long before the cluster event the ack timeline starts. Its `WINDOWS` windows extend to 20 s
-/// after the event.
+/// How long before an injected cluster event, such as a failover, the counting of acks starts. Acks
+/// are counted in `WINDOWS` time windows, which extend to 20 s after the event.
 pub(crate) const BEFORE: Duration = Duration::from_secs(2);
 const WINDOWS: usize = 220;
 
@@ -33,9 +34,9 @@ impl Timeline {
         Ok(Self { times_us: times.iter().map(|time| u32::from_le_bytes(*time)).collect(), mark_us })
     }
 
-    /// Returns two gaps between consecutive acks, in seconds: the longest that ended after the
-    /// injected cluster event, and the longest before that event. `None` if no ack followed the
-    /// event.
+    /// Returns the longest pause between two consecutive acks after the injected cluster event, and
+    /// the longest before it, in seconds. A pause that spans the event counts as after it. `None`
+    /// if no ack followed the event.
     pub(crate) fn gaps(&self) -> Option<(f64, f64)> {
         let (mut after, mut before) = (None, 0);
         for pair in self.times_us.windows(2) {
@@ -80,7 +81,7 @@ impl Timeline {
     }
 }
 
-/// The metric key under which the ack count of time window number `at` is stored.
+/// The metric key for the number of acks in the time window with index `at`.
 fn key(at: usize) -> String {
     format!("window_{at:03}_acks")
 }

@@ -186,7 +186,8 @@ impl Cluster {
         }
     }
 
-    /// Polls the metadata of another node until the replica counts of node `id` satisfy `wanted`.
+    /// Waits until the counts of replicas and in-sync replicas on node `id` satisfy the predicate
+    /// `wanted`. The counts are polled from another node's metadata.
     fn wait_for_replicas(
         &self,
         id: i32,

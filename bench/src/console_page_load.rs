@@ -126,7 +126,7 @@ impl BrowserSession {
         Ok(visitor)
     }
 
-    /// Makes an API call and returns the response size.
+    /// Requests the web console API path `call`, and returns the response size in bytes.
     pub(crate) fn look(&mut self, call: &str) -> anyhow::Result<usize> {
         let mut call = call.to_owned();
         for (place, names) in &self.names {

@@ -26,7 +26,8 @@ use crate::scenarios::BackgroundClient;
 use crate::server_process::{Server, complete, pause};
 use crate::system_under_test::{Program, Subject};
 
-/// The raw results, one line per profile.
+/// The name of the file that holds the raw results of CPU profiling, with one JSON line per
+/// profiled workload.
 pub(crate) const FILE: &str = "profile.jsonl";
 
 /// Samples per second per core. An odd number avoids lockstep with periodic work.
@@ -256,7 +257,8 @@ fn fold(data: &Path) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Draws the graph, raising the minimum frame width until the file fits the size limit.
+/// Draws a flame graph of the `folded` stacks into `path`. While the file exceeds the size limit,
+/// it is drawn again with more of the narrowest frames left out.
 fn draw(load: &Load, folded: &str, path: &Path) -> anyhow::Result<()> {
     for min_width in [0.05, 0.1, 0.2, 0.4, 0.8] {
         let mut options = flamegraph::Options::default();

@@ -243,7 +243,7 @@ fn choose(all: Vec<Scenario>, names: &[String]) -> anyhow::Result<Vec<Scenario>>
     Ok(all.into_iter().filter(named).collect())
 }
 
-/// Prints the scenarios and their estimated durations.
+/// Prints the benchmark scenarios and their estimated durations.
 fn list(plan: Plan, out: &Path, chosen: &[Scenario]) {
     let estimates = Estimates::read(plan, out);
     let mut all = 0.0;

@@ -1,4 +1,5 @@
-//! The stored result of one run of one subject: a JSON line in `docs/benchmarks/data/<scenario>.jsonl`.
+//! The stored result of one benchmark run of one system under test: a JSON line in
+//! `docs/benchmarks/data/<scenario>.jsonl`.
 
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -30,12 +31,13 @@ pub(crate) struct Measurement {
     pub(crate) environment: Map<String, Value>,
 }
 
-/// The prefix of `Measurement::void` that marks a run that failed with an error, as opposed to a
-/// noisy one.
+/// The prefix of the reason for an invalid benchmark run (`Measurement::void`) if the run failed
+/// with an error. A run that other processes merely disturbed has no prefix.
 const FAILED: &str = "failed: ";
 
 impl Measurement {
-    /// Formats an error as the reason why a run is invalid, for `Measurement::void`.
+    /// Formats an error as the text for `Measurement::void`, the field that says why a benchmark
+    /// run is invalid.
     pub(crate) fn failure(error: &anyhow::Error) -> String {
         // A client's full command and a server's log tail are too long for a table.
         let text: String = format!("{error:#}").chars().take(600).collect();

@@ -1,8 +1,9 @@
-//! The metrics of a run: their keys, titles and direction.
+//! Defines the metrics that benchmarks report: each one's key, its title, and whether higher or
+//! lower is better.
 
 use std::collections::BTreeMap;
 
-/// The results of one run, by the keys of [`METRICS`].
+/// The measured values of one benchmark run, by metric key. [`METRICS`] defines the keys.
 pub(crate) type Metrics = BTreeMap<String, f64>;
 
 /// Whether higher or lower values of a benchmark metric are better.
@@ -140,7 +141,7 @@ pub(crate) const METRICS: &[Metric] = &[
     lower("loss_percent", "throughput lost, %", 1),
 ];
 
-/// The metric of a key, if it is one of [`METRICS`].
+/// Looks up the definition of the benchmark metric `key` in [`METRICS`].
 pub(crate) fn metric(key: &str) -> Option<&'static Metric> {
     METRICS.iter().find(|metric| metric.key == key)
 }

@@ -54,8 +54,8 @@ const HEAD: usize = 4 << 10;
 /// copying it.
 const LARGE: usize = 16 << 10;
 
-/// `BATCH_RECORDS` is the number of 1 KiB records in the pre-encoded batch that fetches return.
-/// `BATCHES_MAX` limits its copies per response.
+/// The number of 1 KiB records in the pre-encoded batch that this stub broker returns for every
+/// fetch. A response holds at most `BATCHES_MAX` copies of the batch.
 const BATCH_RECORDS: usize = 63;
 const BATCHES_MAX: usize = 256;
 
@@ -169,8 +169,8 @@ fn drop_bytes(stream: &TcpStream, nowhere: &mut Vec<u8>, mut count: usize) -> an
 #[derive(Default)]
 struct Responses {
     bytes: Vec<u8>,
-    /// The number of bytes of pre-encoded record batches to send after the response bytes in
-    /// `bytes`.
+    /// The size in bytes of the record batches that end the last Fetch response. They are sent
+    /// separately, after the encoded responses in the `bytes` field.
     records: usize,
 }
 

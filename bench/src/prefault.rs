@@ -24,11 +24,12 @@ const BLOCK: u64 = PAGE << BLOCK_ORDER;
 /// The size of the file that is written to measure page cache write throughput.
 const FILE_BYTES: u64 = 128 << 20;
 
-/// The page cache write throughput in GB/s below which the written pages must have been faulted in
-/// from the virtual machine's host.
+/// The minimum page cache write throughput, in GB/s, of pre-faulted memory. A slower write shows
+/// that its pages first had to be faulted in from the virtual machine's host.
 const RECYCLED_GB_S: f64 = 1.0;
 
-/// The maximum number of timed page cache writes that check whether memory is pre-faulted.
+/// How many times the page cache write throughput is measured before a benchmark run. A result that
+/// is too low, which suggests that memory is not pre-faulted, is retried up to this limit.
 const ATTEMPTS: usize = 3;
 
 /// The bytes of memory that are pre-faulted for the programs' heaps, in addition to the page cache
@@ -45,8 +46,8 @@ pub(crate) struct MemoryReserve(Vec<File>);
 pub(crate) struct Probe(pub(crate) f64);
 
 impl Probe {
-    /// The reason to discard the benchmark run if the measured page cache throughput is too low, or
-    /// `None`.
+    /// Returns the reason to discard the benchmark run if this page cache write throughput is too
+    /// low, which shows that memory was not pre-faulted. Returns `None` if it is high enough.
     pub(crate) fn void(self) -> Option<String> {
         (self.0 < RECYCLED_GB_S)
             .then(|| format!("page cache writes reached only {:.2} GB/s", self.0))
@@ -122,7 +123,8 @@ fn fill(file: &mut File, bytes: u64, piece_bytes: u64) -> anyhow::Result<()> {
     Ok((0..bytes.div_ceil(piece_bytes)).try_for_each(|_| file.write_all(&piece))?)
 }
 
-/// Times a write to the page cache. The file is deleted before it reaches the disk.
+/// Measures page cache write throughput by writing a file in `folder`. The file is deleted before
+/// it reaches the disk.
 fn write_file(folder: &Path) -> anyhow::Result<Probe> {
     let path = folder.join("probe");
     let mut file = File::create(&path).with_context(|| format!("create {}", path.display()))?;

@@ -190,7 +190,7 @@ struct CreateTopics {
     partitions: i32,
 }
 
-/// Runs the requested workload and returns its results.
+/// Runs the workload that `arguments` select, and returns its results as a JSON object.
 pub(crate) fn line(arguments: Arguments) -> anyhow::Result<Map<String, Value>> {
     Ok(match arguments.kind {
         RequestKind::Produce(produce) => produce.run()?,
@@ -254,8 +254,8 @@ impl Common {
         })
     }
 
-    /// Builds the settings of the load run like `plan`, but fails unless `--requests` or
-    /// `--seconds` limits the run.
+    /// Builds the settings of the load run from the command line. Fails unless `--requests` or
+    /// `--seconds` limits the run's length.
     fn bounded_plan(&self) -> anyhow::Result<Plan> {
         if self.requests.is_none() && self.seconds.is_none() {
             bail!("--requests or --seconds is required");

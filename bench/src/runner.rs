@@ -31,8 +31,9 @@ const FAILURES_MAX: u32 = 2;
 /// rounds are skipped.
 const BUDGET_OVERRUN_MAX: f64 = 1.05;
 
-/// The amount of finished benchmark work, in estimated seconds, after which the time estimates are
-/// calibrated. From then on, the remaining time is scaled by the ratio of actual to estimated time.
+/// How much benchmark work must have finished, in estimated seconds, before the estimate of the
+/// remaining time is corrected. The correction multiplies it by the ratio of actual to estimated
+/// time so far.
 const CALIBRATION_SECONDS: f64 = 120.0;
 
 /// Runs the benchmark scenarios of one invocation, retries invalid runs and records the results.

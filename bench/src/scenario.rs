@@ -31,7 +31,8 @@ pub(crate) struct Plan {
     pub(crate) rounds: u32,
     /// The duration of the soak test in minutes.
     pub(crate) minutes: u32,
-    /// The time budget in minutes. Retries and further rounds are skipped to stay within it.
+    /// The time budget for all benchmarks, in minutes. Retries and further repetitions are skipped
+    /// to stay within it.
     pub(crate) within: Option<u32>,
     /// If set, only cases whose name contains this text are run.
     pub(crate) only: Option<&'static str>,
@@ -85,8 +86,9 @@ pub(crate) struct Goal {
     pub(crate) ratio: f64,
 }
 
-/// A performance target that is an absolute value of a metric, as opposed to a ratio. It applies to
-/// the system `ours` in the benchmark case's first comparison.
+/// A performance target that is an absolute value of a metric, as opposed to a ratio between two
+/// systems. It applies to the Keld side of the first pair of systems that the benchmark case
+/// compares.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Limit {
     pub(crate) metric: &'static str,
@@ -103,10 +105,12 @@ pub(crate) struct Case {
     /// The systems under test that this benchmark case measures, in the order of its first
     /// repetition.
     pub(crate) subjects: Vec<Subject>,
-    /// The systems that are measured only in the first round, such as the null broker, which is not
-    /// compared with any other.
+    /// The systems that are measured only in the first repetition of this benchmark case. An
+    /// example is the stub broker that discards records, which is not compared with any other
+    /// system.
     pub(crate) once: Vec<Subject>,
-    /// The pairs of systems to compare. In the first pair, both are configured alike.
+    /// The pairs of systems whose results are compared, such as Keld and Kafka. The two systems of
+    /// the first pair have equivalent settings.
     pub(crate) comparisons: Vec<Comparison>,
     /// The keys of the metrics that the result table shows, with the main metric first.
     pub(crate) metrics: &'static [&'static str],
@@ -121,10 +125,11 @@ pub(crate) struct Case {
     /// The estimated duration of one run of this benchmark case in seconds, used until there are
     /// recorded results.
     pub(crate) run_seconds: u64,
-    /// The number of nodes in each of the long-running clusters that this case shares with other
-    /// cases.
+    /// The number of nodes in the Keld and Kafka clusters that this benchmark case runs against.
+    /// Those clusters stay running and are shared with other cases.
     pub(crate) nodes: usize,
-    /// Whether the case starts its own servers instead of using the testbed's shared ones.
+    /// Whether this benchmark case starts its own servers, instead of using the long-running ones
+    /// that other cases share.
     pub(crate) own_servers: bool,
     /// The bytes of page cache that one run of this benchmark case fills. That much memory is
     /// pre-faulted before the run.
@@ -132,8 +137,9 @@ pub(crate) struct Case {
     pub(crate) run: Run,
 }
 
-/// The standard comparisons, both against Kafka's default settings: Keld with Kafka's default
-/// durability, then Keld with its own default.
+/// The two standard pairs of systems to compare. Both pairs include Kafka with its default
+/// settings. Keld runs without fsync in the first pair, as Kafka does, and with its default fsync
+/// in the second.
 pub(crate) const DEFAULTS: [Comparison; 2] = [
     Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka },
     Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka },
@@ -184,35 +190,36 @@ pub(crate) fn case(
 }
 
 impl Case {
-    /// Adds a target for the ratio of `metric` between the two systems of the case's first
-    /// comparison.
+    /// Adds a performance target: the `ratio` of `metric` that Keld must reach against the other
+    /// system. It applies to the first pair of systems that this benchmark case compares.
     pub(crate) fn goal(mut self, metric: &'static str, ratio: f64) -> Self {
         self.goals.push(Goal { comparison: 0, metric, ratio });
         self
     }
 
-    /// Adds a target for the ratio of `metric` between the two systems of the case's second
-    /// comparison.
+    /// Adds a performance target: the `ratio` of `metric` that Keld must reach against the other
+    /// system. It applies to the second pair of systems that this benchmark case compares.
     pub(crate) fn second_goal(mut self, metric: &'static str, ratio: f64) -> Self {
         self.goals.push(Goal { comparison: 1, metric, ratio });
         self
     }
 
     /// Adds a performance target that is an absolute `value` of `metric`, not a ratio. It applies
-    /// to the system being evaluated (`ours`) in the first pair that the case compares.
+    /// to the Keld side of the first pair of systems that this benchmark case compares.
     pub(crate) fn limit(mut self, metric: &'static str, value: f64) -> Self {
         self.limits.push(Limit { metric, value });
         self
     }
 
-    /// Restricts the case to one system, for features that have no counterpart to compare with.
+    /// Makes this benchmark case measure only the system `subject`. Use it for features that have
+    /// no counterpart to compare with.
     pub(crate) fn only(mut self, subject: Subject) -> Self {
         self.subjects = vec![subject];
         self
     }
 
-    /// Measures `subject` only in the first round. Use it for a slow system that no goal depends
-    /// on.
+    /// Measures `subject` only in the first repetition of this benchmark case. Use it for a slow
+    /// system that no performance target depends on.
     pub(crate) fn once(mut self, subject: Subject) -> Self {
         self.once.push(subject);
         self
@@ -231,24 +238,26 @@ impl Case {
         self
     }
 
-    /// Marks the case as one of the main published results, which run for at least three rounds.
+    /// Marks this benchmark case as one of the main published results, so that it is repeated at
+    /// least three times.
     pub(crate) fn headline(self) -> Self {
         self.rounds_at_least(3)
     }
 
-    /// The number of times that this case is repeated with the options in `plan`.
+    /// The number of times that this benchmark case is repeated: the count that `plan` requests,
+    /// clamped to the case's own minimum and maximum. Quick mode ignores the case's minimum.
     pub(crate) fn rounds(&self, plan: Plan) -> u32 {
         let least = if plan.quick { 1 } else { self.rounds_min };
         plan.rounds.min(self.rounds_max).max(least)
     }
 
-    /// Limits the case to half as many rounds as `plan` specifies. Use it for slow cases and those
-    /// without a goal.
+    /// Repeats this benchmark case at most half as often as `plan` specifies. Use it for slow cases
+    /// and those without a performance target.
     pub(crate) fn half_the_rounds(self, plan: Plan) -> Self {
         self.rounds_at_most(plan.rounds.div_ceil(2))
     }
 
-    /// Sets the estimated duration of a run, including setup and cleanup.
+    /// Sets the estimated duration of one run of this benchmark case, including setup and cleanup.
     pub(crate) fn takes(mut self, seconds: u64) -> Self {
         self.run_seconds = seconds;
         self
@@ -268,7 +277,8 @@ impl Case {
         self
     }
 
-    /// Declares how much page cache a run fills.
+    /// Declares how many bytes of page cache one run of this benchmark case fills, so that this
+    /// much memory is pre-faulted.
     pub(crate) fn memory(mut self, bytes: u64) -> Self {
         self.memory_bytes = bytes;
         self

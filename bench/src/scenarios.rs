@@ -79,7 +79,8 @@ pub(crate) fn all() -> Vec<Scenario> {
     ]
 }
 
-/// The current ID of a scenario. The IDs of earlier releases, such as `p1`, are still accepted.
+/// Translates a benchmark scenario's ID from an earlier release, such as `p1`, to its current ID.
+/// Any other `name` is returned unchanged.
 pub(crate) fn current_id(name: &str) -> &str {
     match name.to_ascii_lowercase().as_str() {
         "p1" => "produce",

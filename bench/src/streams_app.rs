@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::procfs::Memory;
 use crate::server_process::{now, pause};
 
-/// Partitions of every topic.
+/// The partition count of every topic in the stream processing benchmark.
 pub(crate) const PARTITIONS: u32 = 4;
 
 /// The number of words in each generated input line of the word count benchmark. `VOCABULARY` is
@@ -27,7 +27,7 @@ pub(crate) const PARTITIONS: u32 = 4;
 pub(crate) const WORDS: u64 = 8;
 const VOCABULARY: u64 = 10_000;
 
-/// Timeout for an application's run.
+/// Timeout for one run of the benchmark's stream processing application.
 const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// An application's workload.
@@ -73,8 +73,9 @@ pub(crate) struct Arguments {
     dies: bool,
 }
 
-/// Counts the calls of the stream topology's last operator. It signals after a quarter of the
-/// expected calls, which is the warm-up allowed for the JVM, and again after all of them.
+/// Tracks the benchmark's progress by counting the calls of the stream topology's last operator. It
+/// reports the time twice: after a quarter of the expected calls, which ends the warm-up allowed
+/// for the JVM, and after the last call.
 #[derive(Debug)]
 struct Counter {
     calls: AtomicU64,

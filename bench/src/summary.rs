@@ -1,4 +1,4 @@
-//! Progress summaries of runs and cases for the terminal.
+//! Formats summaries of benchmark runs and cases, to show progress on the terminal.
 
 use crate::measurement::Measurement;
 use crate::metric::metric;
@@ -55,8 +55,9 @@ pub(crate) fn of_case(case: &Case, lines: &[Measurement]) -> String {
     text
 }
 
-/// The ratio of metric `key` between two systems, paired by round. `lines` must come from one case
-/// in one invocation of the benchmark, with one measurement per system and round.
+/// The ratio of metric `key` between the two systems in `comparison`. Each repetition (round) of
+/// the benchmark case gives one pair of values. `lines` must come from one case in one invocation
+/// of the benchmark, with one measurement per system and round.
 pub(crate) fn ratio(lines: &[Measurement], comparison: Comparison, key: &str) -> Option<Ratio> {
     let theirs: Vec<(u32, f64)> = figures(lines, comparison.theirs, key).collect();
     let pairs: Vec<(f64, f64)> = figures(lines, comparison.ours, key)

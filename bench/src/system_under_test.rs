@@ -63,7 +63,8 @@ pub(crate) enum Subject {
     KafkaFlush,
     /// Kafka's defaults with two network and two I/O threads.
     KafkaTuned,
-    /// An application of `keld-streams` on a node of Keld.
+    /// A stream processing application, built with the `keld-streams` library, that runs against a
+    /// Keld node.
     KeldStreams,
     /// A Kafka Streams application that runs against a Keld node.
     KafkaStreams,

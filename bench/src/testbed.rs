@@ -51,7 +51,8 @@ pub(crate) struct Testbed {
     kept: BTreeMap<(Subject, u32), String>,
     /// The pre-faulted memory, which stays reserved between benchmark runs.
     reserve: MemoryReserve,
-    /// The shared servers' CPU time at the start of the run.
+    /// The CPU time that each running server program had used when the current benchmark run
+    /// started.
     at_start: BTreeMap<Program, Cpu>,
 }
 
@@ -107,7 +108,8 @@ impl Testbed {
         Ok(self.cluster(subject)?.address())
     }
 
-    /// Stops the shared servers, so that a scenario that starts its own has the machine to itself.
+    /// Stops the servers that benchmark cases share, so that a case that starts its own servers has
+    /// the machine to itself.
     pub(crate) fn clear(&mut self) {
         self.servers.clear();
         self.topics.clear();
@@ -179,7 +181,8 @@ impl Testbed {
         Ok(name)
     }
 
-    /// The topic that all rounds of the current case share, and whether this call created it.
+    /// Returns the name of a topic that is reused by all repetitions of the current benchmark case,
+    /// and whether this call created it.
     pub(crate) fn shared_topic(
         &mut self,
         subject: Subject,
@@ -194,12 +197,14 @@ impl Testbed {
         Ok((name, true))
     }
 
-    /// Registers a topic for deletion after the run, in case a client creates it.
+    /// Registers a topic name for deletion after the benchmark run. Use it for a topic that the
+    /// load client may create itself.
     pub(crate) fn expect_topic(&mut self, subject: Subject, name: String) {
         self.topics.push((subject.program(), name));
     }
 
-    /// Deletes the topics that the rounds of a case shared.
+    /// Ends a benchmark case by deleting the topics that were kept for reuse across its
+    /// repetitions.
     pub(crate) fn end_case(&mut self) -> anyhow::Result<()> {
         for ((subject, _), name) in std::mem::take(&mut self.kept) {
             self.topics.push((subject.program(), name));
@@ -233,8 +238,8 @@ impl Testbed {
         rest(most, &|| cluster.cpu())
     }
 
-    /// Waits until the servers other than `subject` are idle, because restarted nodes keep
-    /// compiling and catching up for a while. The wait is bounded.
+    /// Waits, for a limited time, until all servers other than the one for `subject` are idle.
+    /// Restarted nodes use CPU for a while, for JIT compilation and to catch up on replication.
     pub(crate) fn settle_others(&self, subject: Subject) -> anyhow::Result<()> {
         let others = || self.servers.iter().filter(|(one, _)| **one != subject.program());
         rest(self.settling(), &|| {
@@ -261,8 +266,9 @@ impl Testbed {
         Ok(())
     }
 
-    /// Returns two CPU times since the benchmark run began: that of all shared servers, and that of
-    /// the shared servers that do not run `subject`.
+    /// Returns the CPU time that servers have used since the benchmark run began. The first value
+    /// covers all running servers. The second covers only those that are not being measured, that
+    /// is, all but `subject`.
     pub(crate) fn end_run(&mut self, subject: Subject) -> anyhow::Result<(Cpu, Cpu)> {
         let (mut all, mut idle) = (Cpu::default(), Cpu::default());
         for (program, server) in &self.servers {

@@ -16,7 +16,7 @@ fn main() {
 }
 
 /// Tests whether the linker accepts `flag`, by linking an empty library the way the binary will be
-/// linked. GNU's `ld` does not know the flag that this build script passes.
+/// linked. The test is needed because GNU `ld` does not support identical code folding.
 fn links_with(flag: &str) -> Option<()> {
     let mut rustc = Command::new(env::var_os("RUSTC")?);
     rustc.args(["/dev/null", "--crate-type=cdylib", "--crate-name=probe"]);

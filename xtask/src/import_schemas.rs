@@ -105,7 +105,8 @@ fn unpack(jar: &Path, target: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// A message's schema directory, which is also the name of its generated module.
+/// The name of the directory in which a Kafka message's schema is stored, such as
+/// `metadata_records`. The generated Rust module has the same name.
 fn group(message: &Message) -> anyhow::Result<&'static str> {
     Ok(match message.kind.as_str() {
         "request" | "response" | "header" => "messages",

@@ -26,9 +26,11 @@ const KNOWN: [(&str, &[&str], &str); 1] = [(
     "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
-/// The required dependency order of the broker crate's top-level modules, each with the order of
-/// its submodules. A module's own file comes after its submodules. A module with no listed
-/// submodules has one position for all its files.
+/// The required dependency order of the broker crate's modules: each may use only those listed
+/// before it.
+///
+/// Each entry is a top-level module with its submodules in order. The module's own file comes after
+/// its submodules. If no submodules are listed, all files of the module share one position.
 const BROKER: [(&str, &[&str]); 14] = [
     (
         "common",
@@ -68,8 +70,8 @@ const BROKER: [(&str, &[&str]); 14] = [
     ("", &[]),
 ];
 
-/// The files of the broker crate that may implement methods on `Node`. In the dependency order they
-/// share the position of the `node` module.
+/// The only files of the broker crate that may implement methods on `Node`. The check of the module
+/// dependency order treats them as the `node` module itself.
 const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observe.rs"];
 
 /// The path of a Rust module as a list of names. The list is empty for the crate root.
@@ -188,7 +190,8 @@ fn spread(before: &str, tree: &str, paths: &mut Vec<String>) {
     }
 }
 
-/// Resolves a path used in `from` to a module of the same crate.
+/// Resolves the Rust `path` that appears in the module `from` to the module that it refers to.
+/// Returns `None` if that is not in the same crate.
 fn target(from: &Module, path: &str, files: &BTreeMap<Module, String>) -> Option<Module> {
     let mut steps = path.split("::").map(str::trim).peekable();
     let mut at = from.clone();
@@ -292,7 +295,8 @@ fn check_cycles(name: &str, files: &BTreeMap<Module, String>) -> Vec<String> {
     new.chain(gone).collect()
 }
 
-/// A broker module's position in [`BROKER`], or `None` if it is not listed.
+/// Looks up a module of the broker crate in [`BROKER`], the required dependency order. Returns the
+/// indexes of its top-level module and of its submodule, or `None` if it is not listed.
 fn rank(module: &Module) -> Option<(usize, usize)> {
     let top = module.first().map_or("", String::as_str);
     let (group, (_, parts)) = BROKER.iter().enumerate().find(|(_, (name, _))| *name == top)?;

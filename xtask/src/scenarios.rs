@@ -1,9 +1,9 @@
-//! `cargo xtask scenarios [--passes N] [FILTER]...`: runs the multi-node scenarios repeatedly and
+//! `cargo xtask scenarios [--passes N] [FILTER]...`: runs the multi-node tests repeatedly and
 //! reports how often each passed.
 //!
-//! Without a filter it runs the tests in `DEFAULT`, some of them for longer than the normal suite does,
-//! then the suites in `IN_BOTH_LAYOUTS`, and at the end many seeds of the simulations. A failure does not
-//! stop a pass.
+//! Without a filter it runs the tests in `DEFAULT`, some of them for longer than the normal suite
+//! does. It then runs the suites in `IN_BOTH_LAYOUTS` with combined and with dedicated controllers,
+//! and finally the simulations with many seeds. A failed test does not stop the others.
 
 use crate::cargo::{self, cargo};
 use crate::test::print_line;
@@ -23,8 +23,9 @@ const DEFAULT: [&str; 7] = [
     "crash_recovery::",
 ];
 
-/// The admin, security and configuration suites, which a run without filters repeats with combined
-/// and with dedicated controllers.
+/// The name filters of the admin, security and configuration tests. Unless the command line selects
+/// tests, these run twice: with combined broker and controller nodes, and with dedicated
+/// controllers.
 const IN_BOTH_LAYOUTS: [&str; 4] =
     ["acls::", "security::", "script_replacements::the_scripts", "differential::keld_refuses"];
 
@@ -88,7 +89,8 @@ fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
     Ok((passes, filters))
 }
 
-/// Runs the tests that match `filters` once, and adds their results to `tally`.
+/// Runs the multi-node tests that match `filters` once, and adds their results to `tally`. `layout`
+/// selects combined or dedicated controllers.
 fn tests(filters: &[&str], layout: Option<&str>, tally: &mut ScenarioResults) -> Result<()> {
     let mut command = cargo::command();
     command.args(["test", "-p", "keld-testkit", "-p", "keld-streams", "--no-fail-fast"]);

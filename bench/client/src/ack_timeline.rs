@@ -29,8 +29,9 @@ fn acknowledged(number: u64) {
 /// The notifications that the benchmark harness sends on standard input: when the cluster event
 /// happened, and that the run is over.
 struct Signals {
-    /// When the harness last reported a cluster event with a `mark` line, in microseconds since
-    /// `ZERO`. 0 if it has reported none.
+    /// The time of the last injected cluster event, such as a broker failure, in microseconds on
+    /// the client's clock (since `ZERO`). The benchmark harness announces the event by sending the
+    /// line `mark`. 0 if there has been none.
     mark_us: AtomicU64,
     is_over: AtomicBool,
 }

@@ -13,7 +13,7 @@ use rdkafka_sys::bindings as c;
 /// Maximum number of messages per consume call.
 const BATCH: usize = 5000;
 
-/// Process-wide counts of acknowledged and failed records.
+/// The number of acknowledged records in this process. `FAILED` counts the failed ones.
 pub static ACKNOWLEDGED: AtomicU64 = AtomicU64::new(0);
 pub static FAILED: AtomicU64 = AtomicU64::new(0);
 

@@ -329,8 +329,8 @@ fn fanout(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// The origin of the client's clock. A latency run tags each record with a time in nanoseconds
-/// since this instant, or with 0 if its latency is not recorded.
+/// The instant from which the benchmark client counts time. A latency run attaches to each record a
+/// time in nanoseconds since this instant, or 0 if the record's latency is not recorded.
 static ZERO: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The histogram of the latencies of a fixed-rate run, in microseconds.

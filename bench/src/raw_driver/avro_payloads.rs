@@ -21,8 +21,9 @@ pub(crate) const SCHEMA: &str = r#"{"type":"record","name":"Visit","namespace":"
 {"name":"ok","type":"boolean"}]}}},
 {"name":"agent","type":"string"}]}"#;
 
-/// The minimum bytes that a generated Avro value keeps free for its last field, which pads the
-/// value to the requested size. The padding's length prefix must take exactly two bytes.
+/// The minimum size in bytes that is left for the padding field, which fills a generated Avro value
+/// up to the requested size. The minimum ensures that the padding's length prefix takes exactly two
+/// bytes.
 const LEFT_MIN: usize = 100;
 
 /// Builds a batch of `records` Avro values of `size` bytes each, for the schema with registry ID

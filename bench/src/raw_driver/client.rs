@@ -284,7 +284,8 @@ impl Client {
     }
 }
 
-/// The number of errors, and the first of them, in the response to a request for several topics.
+/// A summary of the per-topic errors in a response: how many topics failed, and the first error
+/// code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RequestError {
     pub(crate) count: usize,

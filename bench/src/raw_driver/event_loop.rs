@@ -27,8 +27,9 @@ const SILENCE_MAX: Duration = Duration::from_mins(2);
 
 /// A workload: supplies requests and handles responses.
 pub(super) trait Load {
-    /// Prepares the next request of `connection`, scheduled for `due`, and returns the request's
-    /// index for [`Load::frame`]. Returns `None` if there is nothing to send now.
+    /// Prepares the next request to send on the connection with index `connection`. `due` is its
+    /// scheduled send time. Returns an index with which [`Load::frame`] looks up the encoded
+    /// request, or `None` if there is nothing to send now.
     fn next(&mut self, connection: usize, due: Instant) -> Option<usize>;
 
     /// The encoded bytes of the request whose index `Load::next` returned for `connection`.
@@ -48,8 +49,9 @@ pub(super) trait Load {
         false
     }
 
-    /// Whether the workload's background connections have finished. It is checked once all requests
-    /// of the other connections have completed.
+    /// Whether the workload is finished on its background connections, whose requests do not count
+    /// towards the run's total. It is checked once all requests of the other connections have
+    /// completed.
     fn is_complete(&self) -> bool {
         true
     }

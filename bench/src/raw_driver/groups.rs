@@ -76,13 +76,14 @@ type Owned = Vec<consumer_group_heartbeat_request::TopicPartitions>;
 struct Member {
     id: Str,
     epoch: i32,
-    /// A new assignment that the member has not acknowledged yet.
+    /// A new partition assignment that this consumer group member has received, but not yet
+    /// acknowledged in a heartbeat.
     news: Option<Owned>,
     partitions: usize,
 }
 
 impl Member {
-    /// Builds the member's next heartbeat.
+    /// Builds the next ConsumerGroupHeartbeat request of this group member.
     fn heartbeat(&mut self, group: &str, topic: &str) -> ConsumerGroupHeartbeatRequest {
         let base = ConsumerGroupHeartbeatRequest {
             group_id: group.into(),

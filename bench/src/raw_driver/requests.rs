@@ -394,7 +394,8 @@ pub(super) fn find_coordinator(whose: CoordinatorKey<'_>) -> FindCoordinatorRequ
     FindCoordinatorRequest { key: text(key), key_type, ..FindCoordinatorRequest::default() }
 }
 
-/// Like [`frame`], for a typed request.
+/// Encodes a request frame, as [`frame`] does, from a specific request struct instead of the
+/// `Request` enum.
 pub(super) fn frame_of<R: Rpc>(request: R, version: i16) -> anyhow::Result<Vec<u8>> {
     frame(&request.into(), version)
 }

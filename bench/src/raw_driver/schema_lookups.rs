@@ -1,7 +1,7 @@
-//! Looks up schemas by ID, as serializers do.
+//! A workload that looks up schemas by ID in the Schema Registry, as serializers do.
 //!
-//! Each keep-alive connection has one request in flight. Responses are read in request order, so
-//! one that overtakes another is counted as arriving after it.
+//! Each keep-alive connection has one request in flight. Responses are read in the order of their
+//! requests, so the latency of a fast response includes any wait for a slower, earlier one.
 
 use std::collections::VecDeque;
 use std::time::Duration;

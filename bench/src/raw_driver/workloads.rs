@@ -1,4 +1,5 @@
-//! The raw driver's workloads: each picks the next request and interprets responses.
+//! The workloads of the benchmark's raw protocol client. Each workload picks the next request to
+//! send and interprets the responses.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -169,7 +170,8 @@ impl Load for Commits {
     }
 }
 
-/// The consuming connection of [`EndToEnd`]. The other connection produces.
+/// The index of the connection that consumes in the [`EndToEnd`] latency workload. The other
+/// connection produces.
 const READER: usize = 1;
 
 /// Measures the time from a record's scheduled send until it is consumed. The first connection
@@ -189,8 +191,8 @@ pub(super) struct EndToEnd {
     /// minus `first_offset`.
     due: Vec<Instant>,
     warm_until: Instant,
-    /// The address of the broker to consume from, if it differs from the broker that the records
-    /// are produced to.
+    /// The address of the broker to consume from, such as a mirror, if it is not the broker that
+    /// the records are produced to.
     mirror: Option<SocketAddr>,
     pub(super) latencies: Latencies,
 }

@@ -1,4 +1,5 @@
-//! Measures when all partitions accept writes, by trying every node that may lead them.
+//! Measures how long it takes until every partition of a topic accepts writes. It sends Produce
+//! requests to every node that may be a partition's leader.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -13,8 +13,8 @@ use crate::system_under_test::Subject;
 /// A benchmark case together with the measurements that are selected for the report.
 pub(crate) struct CaseResult {
     pub(super) case: Case,
-    /// The selected measurements: at most one per system and round, all from the same invocation of
-    /// the benchmark.
+    /// The measurements of this benchmark case that go into the report. There is at most one per
+    /// system and repetition, and all come from the same invocation of the benchmark.
     pub(super) lines: Vec<Measurement>,
     /// The systems under test for which every run of this benchmark case was invalid, so that there
     /// is no result to report.
@@ -24,8 +24,9 @@ pub(crate) struct CaseResult {
     pub(super) failed: Vec<(Subject, u32, String)>,
 }
 
-/// Selects the measurements of a benchmark case from `lines` for the report. Returns `None` if the
-/// case was not run.
+/// Selects the measurements of a benchmark case that go into the report. From `lines`, it takes the
+/// latest invocation of the benchmark and the last attempt of each run. Returns `None` if the case
+/// was not run.
 pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult> {
     let of_case = || lines.iter().filter(|line| line.case == case.name);
     let session = of_case().map(|line| line.session.clone()).max()?;
@@ -77,17 +78,17 @@ impl Verdict {
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct GoalResult {
     pub(super) metric: &'static Metric,
-    /// The system under test that this performance goal applies to. `None` means the default: the
-    /// Keld configuration in the benchmark case's first comparison.
+    /// The Keld configuration that this performance goal applies to. `None` means the main one,
+    /// from the first pair of systems that the benchmark case compares.
     pub(super) other: Option<Subject>,
-    /// The target, such as `≥ 1.60×` or `≤ 0.05 s`.
+    /// The performance goal's target as text for the report, such as `≥ 1.60×` or `≤ 0.05 s`.
     pub(super) wanted: String,
     pub(super) verdict: Option<Verdict>,
 }
 
 impl GoalResult {
-    /// The label of this performance goal in reports: the metric's title, followed by the name of
-    /// the system that the goal applies to (`other`), unless that is the default one.
+    /// The label of this performance goal in reports. It is the metric's title, followed by the
+    /// name of the measured system if `self.other` is set.
     pub(super) fn title(&self) -> String {
         let other = self.other.map_or(String::new(), |other| format!(", {}", other.name()));
         format!("{}{other}", self.metric.title)
@@ -112,14 +113,14 @@ impl CaseResult {
         summary::ratio(&self.lines, comparison, key)
     }
 
-    /// The first pair of systems that the benchmark case compares. Both systems of that pair are
-    /// configured alike.
+    /// The main pair of systems that this benchmark case compares, which is the first in its list.
+    /// The two systems have equivalent settings.
     pub(super) fn first(&self) -> Option<Comparison> {
         self.case.comparisons.first().copied()
     }
 
-    /// Checks the measurements against the case's targets: first the ratio goals, then the absolute
-    /// limits.
+    /// Checks the measurements against each performance target of the benchmark case. The result
+    /// lists the targets for ratios between systems first, then those for absolute values.
     pub(super) fn goal_results(&self) -> Vec<GoalResult> {
         let Some(comparison) = self.first() else { return Vec::new() };
         let ratios = self.case.goals.iter().filter_map(|goal| {
@@ -206,7 +207,7 @@ pub(super) fn ratio_text(ratio: Ratio) -> String {
     format!("{}× [{}..{}]{mark}", factor(ratio.median), factor(ratio.low), factor(ratio.high))
 }
 
-/// Formats a factor with at least two significant digits.
+/// Formats a ratio or other number with at least two significant digits.
 pub(super) fn factor(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

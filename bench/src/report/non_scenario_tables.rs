@@ -1,11 +1,13 @@
-//! The tables of `cargo xtask bench node` and `cargo xtask bench tools`, which are not scenarios.
+//! Renders the result tables of two standalone benchmarks: `cargo xtask bench node` (a node's
+//! startup time and idle resource use) and `cargo xtask bench tools` (the speed of the command-line
+//! tools).
 
 use serde_json::Value;
 
 use crate::stats::Spread;
 
-/// The median, minimum and maximum of metric `key` over the `runs` of one system, which come from
-/// `node.jsonl`.
+/// The median, minimum and maximum of metric `key` for one `system`, such as Keld or Kafka. `runs`
+/// holds the results of the single-node benchmark, from `node.jsonl`.
 pub(super) fn node_spread(runs: &[Value], system: &str, key: &str) -> Option<Spread> {
     let runs = runs.iter().filter(|run| run["system"] == system);
     Spread::of(&runs.filter_map(|run| run[key].as_f64()).collect::<Vec<_>>())

@@ -122,7 +122,8 @@ fn by_partitions(results: &ScenarioResult) -> Vec<Curve> {
     curves
 }
 
-/// Splits the partition count off a case name: `1,000 partitions, raw` gives `(1000, ", raw")`.
+/// Splits the leading partition count off a benchmark case's name: `1,000 partitions, raw` gives
+/// `(1000, ", raw")`.
 fn split_partitions(name: &str) -> Option<(f64, String)> {
     let at = name.find(" partition")?;
     let before = &name[..at];

@@ -79,8 +79,9 @@ pub(super) fn matched(all: &[ScenarioResult]) -> String {
     format!("{HEAD}{rows}")
 }
 
-/// Renders one row of a summary table, or returns `None` if it was not measured. Without `pair`,
-/// the benchmark case's first comparison is used.
+/// Renders the row `headline` of a README summary table, or returns `None` if it was not measured.
+/// `pair` names the two systems to compare, and defaults to the first pair that the benchmark case
+/// compares.
 fn row(all: &[ScenarioResult], headline: &Headline, pair: Option<Comparison>) -> Option<String> {
     let (label, scenario, name, key) = *headline;
     let result = all.iter().find(|result| result.scenario.id == scenario)?;

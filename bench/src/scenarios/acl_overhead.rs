@@ -1,4 +1,4 @@
-//! The `produce` scenario with ACLs and quotas, to measure their overhead.
+//! Measures the overhead of ACL checks and quotas on producing.
 
 use std::process::Command;
 
@@ -40,7 +40,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.map(|case| case.goal("mb_s", 0.98).rounds_at_least(31)).into()
 }
 
-/// Sets the ACL and quotas on the node that has an authorizer. This is idempotent.
+/// Adds an ACL and client quotas if `subject` is Keld with an authorizer, so that the benchmark
+/// measures the cost of checking them. Repeating the call changes nothing.
 fn guard(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<&mut Testbed> {
     const LINES: [&str; 2] = [
         "acl add ANONYMOUS all -t bench-*",

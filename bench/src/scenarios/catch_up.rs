@@ -21,7 +21,8 @@ const COLD: &[&str] =
 const COMPARISON: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// Requests per second of the concurrent producer, which amounts to 200 MB/s.
+/// The request rate, per second, of the producer that writes while a consumer reads a backlog. It
+/// amounts to 200 MB/s.
 const PRODUCER_RATE: u64 = 3_100;
 
 fn cases(plan: Plan) -> Vec<Case> {

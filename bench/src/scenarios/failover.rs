@@ -62,8 +62,8 @@ impl Event {
         }
     }
 
-    /// Injects this failure into node `id`, and then restarts or resumes the node. Returns the time
-    /// from then until its replicas are in sync.
+    /// Injects this failure into node `id`, and then restarts or resumes the node. Returns how long
+    /// the node took after that to get its replicas back in sync.
     fn inject(self, cluster: &mut Cluster, id: i32) -> anyhow::Result<Duration> {
         match self {
             Self::LeaderHangs => {

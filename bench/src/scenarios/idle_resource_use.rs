@@ -19,7 +19,8 @@ const METRICS: &[&str] = &["rss_mb", "peak_rss_mb", "cpu_percent", "threads", "d
 const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// Time for JIT compilation and the background work after partition creation to finish.
+/// How long to wait before measuring an idle server, so that JIT compilation and the background
+/// work of partition creation can finish.
 const SETTLE: Duration = Duration::from_secs(3);
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -71,7 +72,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.into_iter().map(|case| case.half_the_rounds(plan).with_own_servers()).collect()
 }
 
-/// Starts a server, runs `first` against it, and then measures it while idle.
+/// Starts a server, prepares it with the callback `first`, and then measures its resource use while
+/// it is idle.
 fn idle(
     testbed: &mut Testbed,
     subject: Subject,

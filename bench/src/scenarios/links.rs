@@ -71,7 +71,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases.into_iter().map(|case| case.with_own_servers().takes(25)).collect()
 }
 
-/// The source cluster, the target node and the process that sets up or performs mirroring.
+/// The processes of a mirroring benchmark: the source broker, the target broker, and the process
+/// that sets up or performs the mirroring.
 struct MirrorSetup {
     source: Server,
     target: Server,

@@ -1,5 +1,5 @@
-//! Pipes: the latency of critical events under overload, and sources compared with Debezium and
-//! rsyslog.
+//! Benchmarks pipes, Keld's built-in connectors. It measures the latency of high-priority events
+//! under overload, and compares source connectors with Debezium and rsyslog.
 
 mod database;
 
@@ -187,8 +187,9 @@ fn send_debug_events(
     Ok(told)
 }
 
-/// Runs the closure `beside` while `senders` threads send low-priority events to the HTTP source at
-/// `at`. The events have the log level `level`, and each thread's requests are spaced `apart`.
+/// Runs the closure `beside` while `senders` threads send low-priority events to an HTTP source
+/// connector at the address `at`. The events have the log level `level`. `apart` is the interval
+/// between one thread's requests.
 fn under_debug_load<T>(
     at: SocketAddr,
     senders: u32,
@@ -214,7 +215,8 @@ fn under_debug_load<T>(
     })
 }
 
-/// `CRITICAL` is the rate of critical events per second. `SENDERS` threads take turns sending them.
+/// The rate, per second, at which the connector benchmark sends high-priority (error level) events.
+/// `SENDERS` threads take turns sending them.
 const CRITICAL: u64 = 100;
 const SENDERS: usize = 8;
 

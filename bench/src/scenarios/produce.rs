@@ -1,4 +1,5 @@
-//! Producing 1 KiB records to one partition, with librdkafka and the raw driver.
+//! Benchmarks producing 1 KiB records to one partition, with librdkafka and with a raw protocol
+//! client that sends pre-encoded requests.
 
 use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
@@ -52,8 +53,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// A workload for the raw protocol client: `requests` Produce requests, each with a batch of
-/// `records` records.
+/// Builds a produce workload for the raw protocol client. It sends `requests` Produce requests,
+/// each with one batch of `records` records.
 pub(super) fn raw_load(records: u64, requests: u64) -> Raw {
     Raw {
         partitions: 1,

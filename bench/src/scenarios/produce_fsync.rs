@@ -1,4 +1,4 @@
-//! The `produce` scenario with an fsync before each ack.
+//! Benchmarks producing to one partition with an fsync before each ack.
 
 use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, FLUSHED, Plan, Scenario, case};

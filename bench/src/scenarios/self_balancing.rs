@@ -1,5 +1,6 @@
-//! Self-balancing: a cluster grows from three to five brokers and shrinks again under load, and the
-//! control loop plans for a very large cluster.
+//! Benchmarks the automatic partition balancer. One case grows a cluster from three to five brokers
+//! and shrinks it again under load. Another times the planning of reassignments for a very large
+//! cluster.
 
 mod paced_producer;
 
@@ -226,8 +227,9 @@ fn scale(testbed: &mut Testbed, plan: Plan) -> anyhow::Result<Metrics> {
     Ok(metrics.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
-/// Times one step of the control loop, with a complete plan, after 30 brokers in three racks have
-/// become 51. Partition sizes range from 1 MB to 2 GB.
+/// Times one iteration of the partition balancer, including the planning of all reassignments, for
+/// a cluster that has grown from 30 to 51 brokers in three racks. Partition sizes range from 1 MB
+/// to 2 GB.
 fn plan_large_cluster() -> anyhow::Result<Metrics> {
     let mut cluster = ClusterView::default();
     let mut sizes: BTreeMap<BrokerId, BTreeMap<TopicPartition, u64>> = BTreeMap::new();

@@ -33,8 +33,8 @@ const METRICS: &[&str] = &[
 
 const TOPIC: &str = "soak";
 
-/// The allowed variation in the number of open files during the soak test, caused by segments being
-/// rolled or deleted. Each five-second retention check finds about fifteen segments.
+/// How much the number of open files may vary during the soak test. It varies because segments are
+/// rolled and deleted: each five-second retention check finds about fifteen segments to delete.
 const DESCRIPTORS: f64 = 24.0;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -144,8 +144,8 @@ fn summary(windows: &[Metrics]) -> Metrics {
     figures
 }
 
-/// The percentage by which the median of the last third of `values` exceeds that of the first
-/// third. The first value is ignored.
+/// How much a series of measurements grew over time, in percent. It compares the median of the last
+/// third of `values` with the median of the first third. The first value is ignored.
 fn drift(values: &[f64]) -> Option<f64> {
     let rest = values.get(1..)?;
     let third = (rest.len() / 3).max(1);

@@ -143,7 +143,8 @@ fn partitions(testbed: &mut Testbed, subject: Subject, topics: usize) -> anyhow:
     Ok(figures)
 }
 
-/// Creates the topics sequentially and waits for their leaders.
+/// Creates the topics `names` one after another, with 1,000 partitions each, and waits for their
+/// leaders.
 pub(super) fn create(server: &Server, subject: Subject, names: &[String]) -> anyhow::Result<()> {
     let own = |text: &&str| (*text).to_owned();
     let configs: Vec<_> =

@@ -44,8 +44,8 @@ const TOPIC: &str = "history";
 /// distant store.
 const LATENCY: Duration = Duration::from_millis(50);
 
-/// The rate in MiB/s of the background load that runs while a producer is measured. The load is
-/// first segment uploads, and then a read from the object store.
+/// The rate in MiB/s of the tiered storage traffic that runs in the background while a producer is
+/// measured. That traffic is segment uploads at first, and later a read from the object store.
 const BACKGROUND_RATE: u64 = 100;
 
 type Run = fn(&Testbed, Subject) -> anyhow::Result<Metrics>;

@@ -1,4 +1,5 @@
-//! The `produce` scenario with Kafka tuned for this machine, to check whether its default thread counts limit it.
+//! Repeats the produce benchmark with Kafka's thread counts tuned for this machine, to check
+//! whether the default counts limit Kafka.
 
 use super::produce::raw_load;
 use super::produce_workloads::{Librdkafka, METRICS, RAW_METRICS};

@@ -156,16 +156,18 @@ impl Situation {
         }
     }
 
-    /// Whether this broker must run the partition balancer's control loop. It must be the elected
-    /// broker, and either balancing is enabled on more than one broker, or reassignments that the
-    /// balancer started are unfinished. Those are completed even if balancing is off.
+    /// Whether this broker must run the partition balancer's control loop. Only the broker that is
+    /// elected as balancer does. It runs the loop if balancing is enabled and the cluster has
+    /// several brokers. Even with balancing off, it runs the loop to finish reassignments that the
+    /// balancer started.
     fn needs_loop(&self) -> bool {
         let plans = self.options.mode != BalancerMode::Off && self.brokers.len() > 1;
         self.is_elected && (plans || self.has_recorded_moves)
     }
 
-    /// Whether this broker is the elected balancer, and a broker that is marked as drained or
-    /// demoted is no longer registered.
+    /// Whether this broker must clean up the partition balancer's lists of drained and demoted
+    /// brokers. It must if it is elected to run the balancer, and a listed broker is no longer
+    /// registered.
     fn has_stale_mark(&self) -> bool {
         let mut marked = self.options.drained.union(&self.options.demoted);
         self.is_elected && marked.any(|id| !self.brokers.contains_key(id))
@@ -200,8 +202,9 @@ impl Driver {
         Some(Admin::new(Client::lazy(self.env.clone(), config)))
     }
 
-    /// Waits until the partition balancer's inputs differ from `known`, or until `deadline`.
-    /// Returns early, with `true`, if a user reads the balancer's status.
+    /// Waits until the cluster metadata or the options that the partition balancer depends on
+    /// differ from the snapshot `known`, or until `deadline`. Returns early, with `true`, if a user
+    /// reads the balancer's status.
     async fn wait(&mut self, known: &Situation, deadline: Option<Monotonic>) -> Option<bool> {
         let clock = Arc::clone(&self.env.clock);
         let mut timer = std::pin::pin!(async {
@@ -313,8 +316,9 @@ impl Driver {
         Some(balancer)
     }
 
-    /// Removes the drain markers of brokers that are no longer registered from the cluster-wide
-    /// broker config, so that a new broker can reuse such an ID.
+    /// Removes brokers that are no longer registered from the partition balancer's list of drained
+    /// brokers, so that a new broker can reuse such an ID. The list is stored in the cluster-wide
+    /// broker config.
     async fn remove_stale_marks(&self, admin: &Admin) -> Option<()> {
         let image = self.handle.node.upgrade()?.image();
         let defaults = image.config(&ConfigResource::broker_default());

@@ -24,7 +24,8 @@ pub(crate) fn command() -> Command {
     Arguments::command()
 }
 
-/// Prints the completion script for the command tree `whole`.
+/// Runs `keld completions` with the arguments `words`. Prints the shell completion script for
+/// `whole`, the clap definition of all commands.
 pub(crate) fn run(words: &[String], mut whole: Command) -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse_from(words);
     let mut script = Vec::new();

@@ -93,7 +93,8 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Reads the properties file, and reports files at Bitnami's mount points, which are not read.
+/// Reads the broker's properties file at `path`. Also reports any other properties file that is
+/// mounted where Bitnami's image would look for one, because Keld ignores it.
 fn properties_file(path: &Path, report: &mut Report) -> anyhow::Result<Properties> {
     for other in BITNAMI_CONFIGS.into_iter().filter(|other| Path::new(other) != path) {
         let Ok(bytes) = fs::read(other) else { continue };

@@ -41,7 +41,8 @@ fn open(name: &str) -> anyhow::Result<File> {
         })
 }
 
-/// Starts the node in the background with the same arguments, and returns.
+/// Starts the node as a background process, and returns. The process gets the command-line
+/// arguments `words`, without the `-daemon` flag.
 pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<ExitCode> {
     let (output, mut nodes) = (open(OUTPUT)?, open(PID_FILE)?);
     let others =

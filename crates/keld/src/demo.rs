@@ -145,7 +145,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// The source of the events.
+/// The source of the events that `keld demo` produces.
 #[derive(Debug)]
 enum Input {
     Files(Vec<Source>),
@@ -253,7 +253,8 @@ async fn connect(env: &Env, local: &LocalNode) -> anyhow::Result<Client> {
     Ok(Client::connect(env.clone(), config).await?)
 }
 
-/// Creates the critical, normal and debug topics, in that order.
+/// Creates the demo's three topics. `names` lists them by importance: critical, normal and debug.
+/// The critical topic gets an fsync before each ack.
 async fn create_topics(client: &Client, names: [&'static str; 3]) -> anyhow::Result<()> {
     let topics = names.map(|name| {
         let mut topic = NewTopic::new(TopicName::new(name));

@@ -15,8 +15,8 @@ use crate::node_services::{self, Roles};
 use crate::output::print_status;
 use crate::{logging, start};
 
-/// The options that `--tiered-storage` sets besides the location. With the production defaults, a
-/// small topic would take an hour to reach the store.
+/// The broker options that `keld dev --tiered-storage` sets to make segments upload quickly. With
+/// the production defaults, a small topic would take an hour to reach the object store.
 const TIERING_OPTIONS: [(&str, &str); 3] = [
     ("keld.remote.roll.ms", "10000"),
     ("remote.log.manager.task.interval.ms", "1000"),

@@ -1,5 +1,5 @@
-//! An in-process node without a configuration file, for `dev` and `demo`. `dev --nodes` writes the
-//! same built-in configuration to files.
+//! A node that runs inside this process without a configuration file, for `keld dev` and `keld
+//! demo`. `keld dev --nodes` writes the same built-in configuration to files.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -10,7 +10,7 @@ use keld_config::{NodeConfig, Properties};
 use keld_env::{Address, Env};
 
 use crate::node_services::{self, Roles};
-use crate::{registry, storage};
+use crate::{schema_registry, storage};
 
 /// The default replication factor is the number of nodes, up to this limit.
 const REPLICAS_MAX: usize = 3;
@@ -40,7 +40,7 @@ impl LocalNode {
         if !self.directory.join("meta.properties").exists() {
             storage::format_new(env, &config)?;
         }
-        node_services::start(properties, &config, env, &registry::for_development(&config))
+        node_services::start(properties, &config, env, &schema_registry::for_development(&config))
             .await
             .with_context(|| format!("cannot start on {}", self.address()))
     }

@@ -26,8 +26,9 @@ pub(crate) fn export_krb5_conf() {
     }
 }
 
-/// Sets the listeners' logins in `given` from the JAAS file that `KAFKA_OPTS` names, for `keld
-/// start`. The file is not read if broker options already configure every login.
+/// Sets the listeners' `sasl.jaas.config` options in the broker properties `given`, from the JAAS
+/// file that `KAFKA_OPTS` names. The file is not read if all of those options are already set. Used
+/// by `keld start`.
 pub(crate) fn apply_from_environment(given: &mut Properties) -> anyhow::Result<Vec<Warning>> {
     let options = std::env::var("KAFKA_OPTS").unwrap_or_default();
     let warning = |message| Warning { name: "KAFKA_OPTS".to_owned(), message };

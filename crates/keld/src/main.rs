@@ -2,7 +2,7 @@
 
 mod audit;
 mod balancer;
-mod commands;
+mod command_tree;
 mod completions;
 mod console;
 mod container;
@@ -24,7 +24,7 @@ mod pipes;
 mod process_metrics;
 #[cfg(test)]
 mod reference_docs;
-mod registry;
+mod schema_registry;
 mod start;
 mod storage;
 mod systemd_notify;
@@ -155,8 +155,8 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "dev" => dev::run(&arguments),
         "demo" => demo::run(&arguments),
         "console" => console::command::run(&arguments),
-        "completions" => completions::run(&arguments, commands::all()),
-        "man" => man_pages::run(&arguments, &commands::all()),
+        "completions" => completions::run(&arguments, command_tree::all()),
+        "man" => man_pages::run(&arguments, &command_tree::all()),
         other if keld_cli::is_command(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
             Ok(keld_cli::run(words))

@@ -9,7 +9,7 @@ use keld_env::Env;
 use keld_http::access::{Endpoint, HttpSecurity};
 
 use crate::pipes::{self, NodePipes};
-use crate::{audit, balancer, health, otlp, registry};
+use crate::{audit, balancer, health, otlp, schema_registry};
 
 /// The running node and its services.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(crate) async fn start(
     let balancer = balancer::start(&node, env);
     let exporter = otlp::start(&node, env, &pipes, &balancer).await?;
     let health = health::serve(&node, env, &security, &pipes, balancer, exporter).await?;
-    let registry = registry::serve(&node, env, &security, registry).await?;
+    let registry = schema_registry::serve(&node, env, &security, registry).await?;
     pipes::serve(&node, env, &security).await?;
     Ok(Roles { node, health, registry, pipes })
 }

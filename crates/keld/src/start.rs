@@ -105,7 +105,8 @@ fn allow_oauth_urls(jvm_options: &str, properties: &mut Properties) {
     }
 }
 
-/// Calls `prepare`, then runs a node in this process until it receives a stop signal.
+/// Runs a node in this process until it receives a stop signal. The `prepare` callback runs first,
+/// for setup such as formatting the data directories.
 pub(crate) fn run_node(
     properties: Properties,
     config: NodeConfig,

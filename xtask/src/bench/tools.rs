@@ -82,7 +82,8 @@ impl Broker {
     }
 }
 
-/// Runs `work` with this much memory pre-faulted and kept resident in the virtual machine.
+/// Runs `work` while a helper process keeps memory for `gigabytes` GB of data pre-faulted and
+/// resident in the virtual machine.
 fn with_memory<T>(gigabytes: u64, work: impl FnOnce() -> Result<T>) -> Result<T> {
     // The helper exits when its standard input closes, so it cannot outlive this program.
     let mut memory = Command::new("target/release/keld-bench");

@@ -9,8 +9,8 @@ use crate::schema::{Field, Message, Type, Versions};
 /// A predicate that selects the record schemas that belong in one generated table.
 type Member = fn(&Message) -> bool;
 
-/// The generated tables of record schemas, each with its name, doc comment, schema directory and
-/// filter.
+/// The arrays of record schemas to generate as Rust code. Each entry has the array's name, its doc
+/// comment, the directory to take schemas from, and a predicate that selects among them.
 const TABLES: [(&str, &str, &str, Member); 9] = [
     ("METADATA_RECORDS", "The records of `__cluster_metadata`.", "metadata_records", |_| true),
     ("OFFSETS_KEYS", "Keys of `__consumer_offsets`.", "coordinator_records", |message| {

@@ -78,7 +78,8 @@ fn checked(text: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_slice(&found.stdout)?)
 }
 
-/// Formats a data directory with the config of a StatefulSet's first pod.
+/// Checks the Helm chart's node config by formatting a data directory with it, as the first pod of
+/// the StatefulSet `set` would.
 fn format_as(binary: &Path, shared: &str, set: &Value) -> anyhow::Result<()> {
     let name = set["metadata"]["name"].as_str().context("a name")?;
     let variables = &set["spec"]["template"]["spec"]["containers"][0]["env"];

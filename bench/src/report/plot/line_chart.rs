@@ -110,7 +110,8 @@ fn tick(value: f64) -> String {
     }
 }
 
-/// Formats a number like [`factor`] does, but without trailing zeros after the decimal point.
+/// Formats a number with at least two significant digits, as [`factor`] does, and then removes
+/// trailing zeros after the decimal point.
 fn factor_of(value: f64) -> String {
     let text = factor(value);
     if text.contains('.') {

@@ -18,7 +18,8 @@ const WRITTEN: &str = "written";
 const NEEDLE: &str = "needle-in-the-hay";
 
 /// The number of time windows in which producer latency is measured, with and without a console
-/// search running. The median is reported, because one disk stall determines a window's p99.
+/// search running. The median of the windows' p99 latencies is reported, because a single disk
+/// stall would distort any one window.
 const WINDOWS: usize = 21;
 
 /// The bytes of topic data between two records that match the search, and from the last match to

@@ -106,7 +106,7 @@ impl Database {
     }
 
     /// Formats the properties that a connector needs to connect to this database. `names` holds the
-    /// keys for host, port, user, password and database.
+    /// property names for host, port, user, password and database, and `prefix` is put before each.
     pub(super) fn settings(&self, prefix: &str, names: [&str; 5]) -> String {
         let port = self.port.to_string();
         let values = ["127.0.0.1", &port, "keld", PASSWORD, "postgres"];

@@ -48,7 +48,7 @@ impl Shared {
     }
 }
 
-/// A running producer.
+/// A handle to a producer that writes at a fixed rate in the background.
 pub(super) struct PacedProducer {
     shared: Arc<Shared>,
     /// Receives the number of records in the topic, once the producer has ended.
@@ -79,7 +79,8 @@ impl PacedProducer {
         self.shared.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Waits for the producer to end, and returns how many acknowledged records the topic lacks.
+    /// Waits for the producer to end, and returns the number of lost records: those that were
+    /// acknowledged but are not in the topic.
     pub(super) fn finish(self) -> anyhow::Result<i64> {
         let stored = self.ended.recv_timeout(TIMEOUT).context("the producer did not end")??;
         let acks = self.shared.acks();

@@ -19,7 +19,7 @@ use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::run_client;
 
-/// The topic options that leave only the active segment on the disk.
+/// The topic configs that enable tiered storage and keep only the active segment on the local disk.
 pub(super) const TIERED: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
 

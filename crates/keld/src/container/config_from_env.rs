@@ -118,9 +118,9 @@ pub(super) fn read(
     })
 }
 
-/// Defaults the internal topics to one replica, as Bitnami's image does by starting from Kafka's
-/// sample config. With three or more controllers, Kafka's safer defaults can usually be met, so
-/// they are kept.
+/// Sets the default replication factor of the internal topics to 1, as Bitnami's image does by
+/// starting from Kafka's sample config. With three or more controllers, Kafka's safer defaults are
+/// kept, because the cluster usually has enough brokers for them.
 fn default_to_one_replica(settings: &mut Settings) {
     let given = &settings.properties;
     let voters = given.get("controller.quorum.voters");
@@ -156,10 +156,11 @@ fn reject_commands(variables: &Variables<'_>, settings: &mut Settings) {
     }
 }
 
-/// Sets the default data directory, and makes sure that existing data is not left behind.
+/// Chooses the container's data directory if no option sets one, and checks that the node does not
+/// overlook existing data in Bitnami's directory.
 ///
-/// Earlier releases used Bitnami's directory whenever any variable had the `KAFKA_CFG_` prefix, even
-/// if `KAFKA_LOG_DIRS` named another one.
+/// Earlier Keld releases used Bitnami's directory whenever any variable had the `KAFKA_CFG_`
+/// prefix, even if `KAFKA_LOG_DIRS` named another one.
 fn choose_data_directory(
     settings: &mut Settings,
     is_bitnami: bool,
@@ -196,8 +197,8 @@ fn cluster_id(variables: &Variables<'_>, settings: &mut Settings) -> Option<Stri
     Some(id.to_owned())
 }
 
-/// Reports the environment variables whose value was overridden to make the node a single-node
-/// cluster.
+/// Warns about each environment variable whose value was overridden. That happens when
+/// `KAFKA_PROCESS_ROLES` is unset, which makes the node a single-node cluster.
 fn report_replaced(settings: &mut Settings) {
     for (option, origin) in &settings.origins {
         // Listeners and their protocol map are extended, not replaced.
@@ -225,8 +226,8 @@ fn check_security_protocol(
     settings.report.add(NAME, reason, !is_met && config.roles.broker);
 }
 
-/// The extra arguments for `keld storage format`. Those that set up a dynamic quorum are left out
-/// if the quorum is static.
+/// Collects the extra arguments for `keld storage format` from the container's environment
+/// variables. Those that set up a dynamic controller quorum are left out if the quorum is static.
 fn format_arguments(
     variables: &Variables<'_>,
     config: &NodeConfig,

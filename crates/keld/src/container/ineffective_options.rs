@@ -26,8 +26,9 @@ const LISTENER_OPTIONS: [&str; 7] = [
     "listeners",
 ];
 
-/// Prefixes of security options that cannot affect access control: JVM tuning, retry timing, and
-/// credentials for components that Keld does not have.
+/// The name prefixes of security-related options that are safe to ignore, because they cannot
+/// affect access control. They cover JVM tuning, retry timing, and credentials for components that
+/// Keld does not have.
 const HARMLESS: [&str; 19] = [
     "confluent.license.",
     "confluent.metrics.reporter.",
@@ -50,8 +51,8 @@ const HARMLESS: [&str; 19] = [
     "zookeeper.",
 ];
 
-/// SASL client options, which Kafka's brokers ignore too. Setting them is harmless if the node has
-/// a SASL listener.
+/// SASL client options, which have no effect on a broker, in Kafka as in Keld. Setting them is
+/// harmless if the node has a SASL listener.
 const SASL_CLIENT_OPTIONS: [&str; 2] = ["sasl.jaas.config", "sasl.mechanism"];
 
 /// Splits an option name of the form `listener.name.<listener>.<rest>` into the listener and the
@@ -82,8 +83,8 @@ pub(super) fn is_security_option(option: &str) -> bool {
 /// A broker option that is set but has no effect on this node.
 struct Unused {
     reason: String,
-    /// Whether the unused option could take effect on another node. Controllers often share their
-    /// environment variables with brokers.
+    /// Whether this option, which has no effect on this node, could have one on another node. That
+    /// is common, because controllers often share their environment variables with brokers.
     depends_on_node: bool,
 }
 

@@ -16,9 +16,9 @@ use crate::jaas_file;
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// Environment variables that are not mapped to broker options here, because other modules read
-/// them. The variables of the `certificates` and `sasl_credentials` modules are listed in those
-/// modules.
+/// Environment variables that do not map directly to a broker option, because other code applies
+/// them. The TLS and SASL variables are not included: the `certificates` and `sasl_credentials`
+/// modules list those.
 const READ_ELSEWHERE: [&str; 5] = [
     "KAFKA_CLUSTER_ID",
     "KAFKA_INITIAL_CONTROLLERS",
@@ -126,12 +126,13 @@ impl Settings {
     }
 }
 
-/// The role of an environment variable in the configuration.
+/// How `keld container` treats an environment variable when it builds the broker's configuration.
 #[derive(PartialEq, Eq, Debug)]
 enum Kind {
     /// The environment variable sets the broker option with this name, which Keld may not know.
     Option(String),
-    /// Another module applies the environment variable or warns about it.
+    /// The environment variable does not map directly to a broker option. Other code, such as the
+    /// TLS or SASL setup, applies it or warns about it.
     ReadElsewhere,
     ImageSpecific,
     /// Kubernetes or Docker set the environment variable automatically for a service whose name
@@ -171,10 +172,11 @@ fn is_service_link(name: &str, value: &str) -> bool {
         || (name.ends_with("_PORT") && (value.starts_with("tcp://") || value.starts_with("udp://")))
 }
 
-/// Restores `_` and `-` in the listener and mechanism of a `listener.name.*` option.
+/// Restores `_` and `-` in the listener and mechanism names of a `listener.name.*` option that came
+/// from an environment variable.
 ///
-/// Users write `KAFKA_LISTENER_NAME_SASL_SSL_…` for the listener `SASL_SSL`, which reads literally as
-/// an option of a listener `SASL`. Returns `None` if no configured listener fits.
+/// Underscores in variable names become dots, so `KAFKA_LISTENER_NAME_SASL_SSL_…` would configure a
+/// listener `SASL` instead of `SASL_SSL`. Returns `None` if no configured listener fits.
 fn with_listener_name(option: &str, properties: &Properties) -> Option<String> {
     let dotted = |text: &str| text.to_lowercase().replace(['_', '-'], ".");
     let scoped = dotted(option.strip_prefix("listener.name.")?);

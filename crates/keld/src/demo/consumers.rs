@@ -1,4 +1,5 @@
-//! The demo's group of two consumers, and the second read after the restart.
+//! The demo's consumers: a group of two, and a reader that consumes everything again after the
+//! node's restart.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

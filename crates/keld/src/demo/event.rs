@@ -1,13 +1,14 @@
-//! Parses a log line into an event with a level, source and time.
+//! Parses a log line into a demo event with a log level, source and time.
 //!
-//! As in pipes, the level determines the event's criticality class.
+//! The log level determines the event's importance (critical, normal or debug), as it does in the
+//! built-in connectors (pipes).
 
 use std::sync::LazyLock;
 
 use keld_pipes::{Classes, Level, Line};
 
-/// The importance of a log event in the demo. It selects the event's topic, and with that its
-/// durability.
+/// The importance of a log event in the demo. It determines the event's topic, and therefore how
+/// durably the event is stored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Criticality {
     /// A log event of severity error or worse. It is acknowledged only once it is on stable
@@ -38,7 +39,8 @@ impl Criticality {
         }
     }
 
-    /// Examples of the severity words that give a log line this criticality.
+    /// Examples of the severity words, such as "error", that put a log line into this importance
+    /// level.
     pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::Critical => "error, failed, fatal, ...",
@@ -47,8 +49,9 @@ impl Criticality {
         }
     }
 
-    /// A label for the point at which the broker acknowledges an event of this criticality: "on
-    /// disk" or "appended". The built-in connectors (pipes) use the same levels.
+    /// A label that says when the broker acknowledges an event of this importance level: once it is
+    /// "on disk", or once it is "appended" to the log. The built-in connectors (pipes) use the same
+    /// levels.
     pub(crate) const fn durability(self) -> &'static str {
         match self {
             Self::Critical => "on disk",
@@ -58,7 +61,8 @@ impl Criticality {
     }
 }
 
-/// The default mapping from log levels to criticality classes.
+/// The default mapping from log levels, such as `error`, to the importance of an event: critical,
+/// normal or debug.
 static CLASSES: LazyLock<Classes> = LazyLock::new(Classes::default);
 
 /// A parsed log line. It borrows from the line.

@@ -9,15 +9,16 @@ use keld_types::TopicPartition;
 
 use super::event::{Criticality, message};
 
-/// The number of recently consumed events that the live view shows for each criticality. Each has
-/// its own list, so that the rare critical events stay visible.
+/// How many recently consumed events the demo's terminal display shows for each importance level:
+/// critical, normal and debug. Each level has its own list, so that the rare critical events stay
+/// visible.
 const LATEST_MAX: [usize; 3] = [2, 3, 1];
 
 /// The number of characters kept of each event that the live view shows. This is more than fit in a
 /// line.
 const CHARS_MAX: usize = 100;
 
-/// The totals of the demo's log events that have the same criticality (critical, normal or debug).
+/// The totals of the demo's log events at one importance level (critical, normal or debug).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) events: u64,
@@ -61,7 +62,8 @@ pub(crate) struct RecentEvent {
     pub(crate) text: String,
 }
 
-/// Counters shared by the publisher, the consumers and the live view.
+/// The demo's counts of produced and consumed events. Its producers, its consumers and its terminal
+/// display share them.
 #[derive(Debug, Default)]
 pub(crate) struct EventCounts {
     pub(crate) acknowledged: AtomicU64,
@@ -136,8 +138,8 @@ impl EventCounts {
         }
     }
 
-    /// The event totals for one criticality: produced, read by the consumer group, and read again
-    /// after the node's restart.
+    /// Returns three totals for the demo's events of importance `level`: those produced, those read
+    /// by the consumer group, and those read again after the node's restart.
     pub(crate) fn of(&self, level: Criticality) -> [Counts; 3] {
         let at = level as usize;
         self.with(|inner| [inner.written[at], inner.group[at], inner.again[at]])
@@ -147,7 +149,8 @@ impl EventCounts {
         self.with(|inner| inner.again.iter().map(|counts| counts.events).sum())
     }
 
-    /// The most recently consumed events of each criticality, oldest first.
+    /// The demo's most recently consumed events at each importance level (critical, normal and
+    /// debug), oldest first.
     pub(crate) fn latest(&self) -> Vec<RecentEvent> {
         self.with(|inner| inner.latest.iter().flatten().cloned().collect())
     }

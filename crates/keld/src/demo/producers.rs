@@ -1,5 +1,5 @@
-//! Produces the demo's log lines as events, with one producer per criticality (critical, normal or
-//! debug).
+//! Produces the demo's log lines as events, with one producer per importance level (critical,
+//! normal or debug).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,8 +47,8 @@ pub(crate) fn lines(sources: &[Source]) -> Vec<Line> {
     lines
 }
 
-/// Creates one producer per event criticality, most critical first, each with its own `acks` and
-/// linger time.
+/// Creates the demo's three producers, for critical, normal and debug events in that order. Each
+/// has its own `acks` and linger time.
 pub(crate) fn producers(client: &Client) -> anyhow::Result<[Producer; 3]> {
     let with = |acks, idempotence, linger_ms| {
         let linger = Duration::from_millis(linger_ms);

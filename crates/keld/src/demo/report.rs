@@ -146,8 +146,8 @@ impl Screen {
         self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&frame);
     }
 
-    /// Prints the demo's final table. Returns whether the produced and the consumed events match
-    /// for every criticality.
+    /// Prints the demo's final table. Returns whether the consumed events match the produced ones
+    /// at every importance level.
     pub(crate) fn table(&self, tally: &EventCounts, report: &Report) -> bool {
         if self.is_live() {
             self.draw_now(tally);

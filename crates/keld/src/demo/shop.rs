@@ -1,7 +1,8 @@
 //! `keld demo --shop`: aggregates the events of a simulated web shop in real time.
 //!
-//! Orders are critical, searches normal and clicks debug; each has a topic with matching
-//! durability. A consumer computes statistics from them. One simulated minute takes a second.
+//! Orders, searches and clicks go to three topics, from most to least important, each with a
+//! durability to match. A consumer computes statistics from them. One simulated minute takes a
+//! second.
 
 mod dashboard;
 mod statistics;

@@ -1,4 +1,4 @@
-//! Redraws frames of text in place, if the terminal is large enough.
+//! Redraws the demo's screen in place, if the terminal is large enough.
 
 use std::io::{self, Write as _};
 

@@ -97,7 +97,7 @@ fn section(name: &str, command: &Command, common: &[&String]) -> String {
 
 #[test]
 fn the_command_reference_is_current() {
-    let mut root = crate::commands::all();
+    let mut root = crate::command_tree::all();
     root.build();
     let commands = descendants(&root, "keld");
     let mut uses: BTreeMap<String, usize> = BTreeMap::new();

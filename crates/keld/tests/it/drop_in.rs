@@ -1,5 +1,5 @@
-//! Tests of drop-in behaviour: emptied segment files, librdkafka client files and redirected
-//! output.
+//! Tests that Keld works as a drop-in replacement for Kafka. They cover segment files that were
+//! emptied, librdkafka config files, and redirected command output.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! User-supplied files and arguments: no input is silently ignored.
+//! Tests that invalid or unused input in the user's files and arguments is reported, never silently
+//! ignored.
 
 use std::fs;
 use std::io::Write;

@@ -51,8 +51,9 @@ fn last_value(dev: &Dev) -> String {
     text(&keld(&["consume", "orders", "--last", "1", "-e", "-b", &dev.address]).stdout)
 }
 
-/// Waits until the cluster link has run a complete offset sync pass. It makes two changes on
-/// `source` in turn, and the second reaches `mirror` in a later pass than the first.
+/// Waits until the cluster link has completed a full pass of syncing consumer group offsets. To
+/// detect that, it commits an offset on `source` and waits for it to reach `mirror`, twice. The
+/// second offset can arrive only in a later pass than the first.
 fn wait_for_a_pass(source: &Dev, mirror: &Dev) {
     let first = offset(source, "canary").unwrap_or(0) + 1;
     for position in [first, first + 1] {

@@ -139,8 +139,9 @@ fn an_unrecognised_file_stops_pruning() {
     dev.stop();
 }
 
-/// This test configures the node with environment variables of mixed prefixes, so it also shows
-/// that variables of every prefix apply.
+/// Tests that the metrics port of a node with mTLS serves nothing but health checks and metrics.
+/// The node's environment variables mix the prefixes `KAFKA_` and `KAFKA_CFG_`, which also tests
+/// that both apply.
 #[test]
 fn the_metrics_port_of_an_mtls_cluster_serves_only_health_and_metrics() {
     let dir = tempfile::tempdir().expect("temporary directory");

@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 /// that a nearly full disk on the test machine does not fail them.
 pub(crate) const FREE_MIN: &str = "KELD_FREE_MIN";
 
-/// Text that a task's output must contain, by task name. Other tasks only have to succeed.
+/// The text that the output of an example command in `docs/cli.md` must contain, by the example's
+/// title. Examples that are not listed only have to succeed.
 const PRINTED: [(&str, &str); 10] = [
     ("Consume a whole topic", "\n100\n"),
     ("Consume the last ten records", "91\n"),
@@ -29,7 +30,8 @@ fn search_path(binary: &Path) -> std::ffi::OsString {
         .expect("a path")
 }
 
-/// Runs all tasks in `directory`, against the cluster at `address`.
+/// Runs every example command of `docs/cli.md` against the cluster at `address`, with `directory`
+/// as the working directory.
 pub(crate) fn do_all(binary: &Path, directory: &Path, address: &str) {
     // Relative to this file, because the testkit's suites include it too.
     let document = include_str!("../../../../docs/cli.md");

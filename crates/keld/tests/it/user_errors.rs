@@ -1,9 +1,9 @@
-//! Common user errors: each gives the right message and exit status, and no partial failure is
-//! silent.
+//! Tests that common user errors give the right message and exit status, and that no partial
+//! failure is silent.
 //!
-//! `keeping.rs` covers truncated or corrupt backups and restores into a non-empty topic.
-//! `applying.rs` covers manual changes during an apply. `commands.rs` covers a full disk and a
-//! closed output pipe.
+//! `backup_restore.rs` covers truncated or corrupt backups and restores into a non-empty topic.
+//! `apply_command.rs` covers manual changes during an apply. `exit_behavior.rs` covers a full disk
+//! and a closed output pipe.
 
 use std::fs;
 use std::process::{Command, Output, Stdio};

@@ -24,7 +24,8 @@ pub struct ColdReads {
 }
 
 impl ColdReads {
-    /// Creates a loader that runs its reads on the blocking pool of `spawn`.
+    /// Creates a page cache loader, which runs its disk reads on the blocking thread pool of
+    /// `spawn`.
     pub fn new(spawn: Arc<dyn Spawn>) -> Arc<Self> {
         Arc::new(Self { spawn, permits: Arc::new(Semaphore::new(READS_MAX)) })
     }

@@ -7,7 +7,7 @@
 mod clock;
 mod cold_reads;
 mod disk;
-mod memory;
+mod memory_limit;
 mod network;
 pub mod os;
 mod random;
@@ -20,7 +20,7 @@ pub use disk::{
     DIRECT_BLOCK_BYTES, DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
 };
-pub use memory::memory_bytes;
+pub use memory_limit::memory_bytes;
 pub use network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 pub use random::Random;
 pub use spawn::{BoxFuture, Spawn, Wakeup};

@@ -4,14 +4,14 @@ mod clock;
 mod disk;
 mod gradual_delete;
 mod network;
-mod ports;
+mod port_allocator;
 mod random;
 mod spawn;
 
 pub use clock::OsClock;
 pub use disk::{OsDisk, PageCacheEvictor};
 pub use network::OsNetwork;
-pub use ports::{free_port, free_ports};
+pub use port_allocator::{free_port, free_ports};
 pub use random::OsRandom;
 pub use spawn::{OsRuntime, OsSpawn, OsWakeup, run_when_idle};
 

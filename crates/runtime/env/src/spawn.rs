@@ -38,11 +38,13 @@ pub trait Spawn: Send + Sync + Debug {
         drop(self.blocking(name, work));
     }
 
-    /// Blocks a job started with `Spawn::urgent` for `duration`, so that more work can accumulate
-    /// for it. Returns immediately in the simulator. Must not be called on a worker thread.
+    /// Sleeps for `duration` inside latency-critical blocking work (`Spawn::urgent`), so that more
+    /// work can accumulate for it, as in a group commit. Returns immediately in the simulator. Must
+    /// not be called on a worker thread.
     fn pause(&self, duration: Duration);
 
-    /// Creates a [`Wakeup`] on which a job started with `Spawn::urgent` can block.
+    /// Creates a [`Wakeup`], a signal on which latency-critical blocking work (`Spawn::urgent`) can
+    /// wait.
     fn bell(&self) -> Arc<dyn Wakeup>;
 }
 

@@ -52,7 +52,7 @@ pub(crate) struct Adapter {
     /// The object store's paginated listing interface. It is set only if the server can filter a
     /// listing by the start of an object's name.
     pages: Option<Arc<dyn PaginatedListStore>>,
-    /// The absolute location of the bucket or directory.
+    /// The absolute location of the object store's bucket or directory, such as `s3://bucket`.
     root: String,
     /// The prefix that is added to every object key within the bucket or directory. It is either
     /// empty or ends in a slash.

@@ -5,21 +5,21 @@
 mod adapter;
 mod config;
 mod error;
-mod hedged;
+mod hedged_reads;
 mod http_client;
-mod metered;
+mod metered_store;
 mod open_uploads;
-mod remote;
-mod signer;
+mod remote_storage_setup;
+mod sigv4_signer;
 pub mod sim;
 mod store;
 
 pub use config::{AwsRole, Backend, StoreConfig, open};
 pub use error::StoreError;
-pub use hedged::HedgedStore;
-pub use metered::{MeteredStore, RequestCounts};
-pub use remote::open_remote;
-pub use signer::AwsSigner;
+pub use hedged_reads::HedgedStore;
+pub use metered_store::{MeteredStore, RequestCounts};
+pub use remote_storage_setup::open_remote;
+pub use sigv4_signer::AwsSigner;
 pub use store::{ObjectInfo, ObjectStore, Upload};
 
 #[cfg(test)]

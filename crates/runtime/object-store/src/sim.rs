@@ -18,7 +18,7 @@ use keld_transport::timer;
 use crate::error::StoreError;
 use crate::store::{ObjectInfo, ObjectStore, Upload};
 
-/// The time after which a request without a response fails.
+/// The time after which a request to the simulated store fails if it has no response.
 pub const TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum delay of a simulated late write, which is a write that takes effect after its caller
 /// has seen a timeout.
@@ -49,7 +49,7 @@ pub struct SimFaults {
 pub enum Outage {
     /// The simulated store is down: it refuses connections.
     Down,
-    /// The credentials are rejected.
+    /// The simulated store rejects the client's credentials.
     Denied,
     /// The simulated store is full: writes fail, but reads and deletions work.
     Full,
@@ -57,7 +57,7 @@ pub enum Outage {
     Hang,
 }
 
-/// A change of a [`SimBucket`]'s objects by a client.
+/// A write or deletion that a client made in the simulated object store, [`SimBucket`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SimEvent {
     /// An object was created or replaced.
@@ -130,7 +130,8 @@ impl SimBucket {
         Arc::new(SimStore { bucket: self.clone(), clock })
     }
 
-    /// Replaces the faults for all requests from now on.
+    /// Sets the faults, such as errors and delays, that the simulated store injects into all later
+    /// requests. They replace the previous ones.
     pub fn set_faults(&self, faults: SimFaults) {
         self.state().faults = faults;
     }

@@ -6,7 +6,8 @@
 use crate::certificate::date_of;
 use serde::{Deserialize, Serialize};
 
-/// The name of the hidden broker config whose values are the node's [`StoreEntry`] lines.
+/// The name of a hidden broker config that reports certificate expiry dates. Describing it returns
+/// one JSON-encoded [`StoreEntry`] for each of the node's certificates and revocation lists.
 pub const EXPIRY_QUERY: &str = "keld.certificates";
 
 const DAY_MS: i64 = 86_400_000;
@@ -54,20 +55,22 @@ pub struct CertificateExpiry {
     pub source: String,
 }
 
-/// One item of a node's keystores and truststores.
+/// One entry in a node's certificate expiry report: a certificate, a revocation list, or a keystore
+/// or truststore that cannot be read.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StoreEntry {
     /// A certificate or revocation list.
     Certificate(CertificateExpiry),
-    /// A store that cannot be read. Holds the error message.
+    /// A keystore or truststore that cannot be read. Holds the error message.
     Unreadable(String),
 }
 
-/// A problem with a [`StoreEntry`].
+/// A problem with a node's certificate, revocation list or keystore ([`StoreEntry`]), such as an
+/// approaching expiry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpiryProblem {
-    /// Whether peers already reject the node's certificate.
+    /// Whether the problem is critical, meaning that peers already reject the node's certificate.
     pub is_critical: bool,
     /// A description of the certificate's problem for the operator, such as an approaching expiry.
     pub description: String,

@@ -10,7 +10,7 @@
 //!
 //! A string has a 2-byte length and a blob a 4-byte length.
 
-use crate::encryption::{self, DecryptError};
+use crate::encrypted_keys::{self, DecryptError};
 use crate::pkcs12::Store;
 use der::Decode as _;
 use der::oid::ObjectIdentifier;
@@ -80,7 +80,7 @@ fn verified_entries<'a>(
 fn recover_key(protected: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let info = EncryptedPrivateKeyInfo::from_der(protected)?;
     if info.encryption_algorithm.oid != KEY_PROTECTOR {
-        return Err(encryption::unsupported(info.encryption_algorithm.oid));
+        return Err(encrypted_keys::unsupported(info.encryption_algorithm.oid));
     }
     let data = info.encrypted_data.as_bytes();
     let (salt, rest): (&Sha1Digest, _) = data.split_first_chunk().ok_or(DecryptError::Damaged)?;

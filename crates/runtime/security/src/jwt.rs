@@ -75,7 +75,7 @@ pub enum InvalidToken {
     /// support them.
     #[error("the token requires unsupported extensions (`crit`)")]
     CriticalExtension,
-    /// No key of the set verifies the signature.
+    /// No key in the identity provider's key set (JWKS) verifies the JWT's signature.
     #[error(
         "no key verifies the signature (algorithm {algorithm}, key id {})",
         key_id.as_deref().unwrap_or("not set")

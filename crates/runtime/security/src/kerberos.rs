@@ -31,8 +31,9 @@ const HONOURED: [&str; 7] = [
     SERVICE_NAME,
 ];
 
-/// JAAS options that ask for what Keld always does: it never prompts, reads keys and `krb5.conf`
-/// when it needs them, and contacts the KDC only for outgoing connections.
+/// Kerberos JAAS options that are accepted but need no handling, because they ask for what Keld
+/// always does. Keld never prompts, reads keys and `krb5.conf` when it needs them, and contacts the
+/// KDC only for outgoing connections.
 const IMPLIED: [&str; 5] =
     ["storeKey", "doNotPrompt", "refreshKrb5Config", "isInitiator", "client"];
 
@@ -74,7 +75,7 @@ pub struct KerberosLogin {
 /// An unusable `Krb5LoginModule` entry.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidKerberosLogin {
-    /// The JAAS entry names another login module.
+    /// The JAAS entry names a login module other than `Krb5LoginModule`.
     #[error("GSSAPI (Kerberos) needs the login module {MODULE}")]
     WrongModule,
     /// Neither a keytab nor a ticket cache is enabled, so Java would prompt for a password.
@@ -95,8 +96,8 @@ pub enum InvalidKerberosLogin {
         /// The value of the option `sasl.kerberos.service.name`.
         option: String,
     },
-    /// The Kerberos service name is a full principal, but must be only its first component, such as
-    /// `kafka`.
+    /// The configured Kerberos service name is a full principal. It must be only the principal's
+    /// first component, such as `kafka`.
     #[error("{SERVICE_NAME}={0}: use only the first part of the brokers' principal, such as kafka")]
     InvalidServiceName(String),
 }
@@ -112,7 +113,8 @@ pub enum ForbiddenLinkLogin {
          {LINK_FILES_OPTION} lists"
     )]
     DefaultTicketCache,
-    /// The entry names this keytab or ticket cache, which is not on the allowlist.
+    /// The cluster link's JAAS entry names this Kerberos keytab or ticket cache, which is not on
+    /// the allowlist.
     #[error(
         "sasl.jaas.config: {0} is not allowed; add it to {LINK_FILES_OPTION} in the \
          server.properties of the controllers and brokers"
@@ -176,7 +178,8 @@ impl KerberosLogin {
 }
 
 impl CredentialSource {
-    /// Formats a JAAS entry that selects this source and, if given, the service name.
+    /// Formats a `Krb5LoginModule` JAAS entry that uses this keytab or ticket cache. The entry
+    /// includes `service_name` if one is given.
     pub fn to_jaas(&self, service_name: Option<&str>) -> String {
         let (switch, file, principal) = match self {
             Self::TicketCache { name, principal } => {
@@ -193,9 +196,9 @@ impl CredentialSource {
     }
 }
 
-/// Checks that a cluster link's `sasl.jaas.config` uses only Kerberos credentials that the
-/// comma-separated `allowed_files` lists. Any other or invalid entry passes, because it reads no
-/// file.
+/// Checks that a cluster link's `sasl.jaas.config` uses only the Kerberos keytabs and ticket caches
+/// in the comma-separated list `allowed_files`. A JAAS entry that is invalid or not for Kerberos
+/// passes the check, because it reads no file.
 pub fn check_link_login(jaas: &str, allowed_files: &str) -> Result<(), ForbiddenLinkLogin> {
     let login = Login::parse(jaas).ok().and_then(|login| KerberosLogin::new(&login).ok());
     for source in login.into_iter().flat_map(|login| login.sources) {

@@ -16,7 +16,7 @@ pub mod curve_p521;
 pub mod delegation;
 mod distinguished_name;
 pub mod ec_key;
-mod encryption;
+mod encrypted_keys;
 pub mod expiry;
 pub mod issuer;
 pub mod jaas;
@@ -28,7 +28,7 @@ pub mod pem;
 pub mod pkcs12;
 pub mod revocation_list;
 pub mod sasl;
-pub mod version_upgrade;
+pub mod v1_certificate_upgrade;
 pub mod weak_algorithms;
 
-pub use encryption::DecryptError;
+pub use encrypted_keys::DecryptError;

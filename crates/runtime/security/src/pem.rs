@@ -5,7 +5,7 @@
 
 use keld_types::base64;
 
-use crate::encryption::{self, DecryptError, IterationBudget};
+use crate::encrypted_keys::{self, DecryptError, IterationBudget};
 
 /// A DER-encoded private key.
 #[derive(Clone, PartialEq, Eq)]
@@ -124,13 +124,13 @@ pub fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKey, Inv
     }
     let password = password.unwrap_or_default();
     let der = match &key.encryption {
-        Some(info) => encryption::decrypt_traditional(info, &key.der, password)?,
+        Some(info) => encrypted_keys::decrypt_traditional(info, &key.der, password)?,
         None => key.der,
     };
     match &*key.label {
         "ENCRYPTED PRIVATE KEY" => {
             let budget = &mut IterationBudget::new();
-            Ok(PrivateKey::Pkcs8(encryption::decrypt_key(&der, password, budget)?))
+            Ok(PrivateKey::Pkcs8(encrypted_keys::decrypt_key(&der, password, budget)?))
         }
         "RSA PRIVATE KEY" => Ok(PrivateKey::Rsa(der)),
         "EC PRIVATE KEY" => Ok(PrivateKey::Ec(der)),

@@ -5,7 +5,7 @@
 //! on it, cannot give keys a password of their own, as `ssl.key.password` does.
 
 use crate::asn1::content;
-use crate::encryption::{self, DecryptError, IterationBudget, password_error, pkcs12_password};
+use crate::encrypted_keys::{self, DecryptError, IterationBudget, password_error, pkcs12_password};
 use der::Decode as _;
 use der::asn1::OctetString;
 use der::oid::db::{rfc5911, rfc5912};
@@ -42,7 +42,7 @@ pub fn read(
             pkcs12::PKCS_12_KEY_BAG_OID => keys.push(value(bag)?.to_vec()),
             pkcs12::PKCS_12_PKCS8_KEY_BAG_OID => {
                 let password = key_password.unwrap_or(password);
-                keys.push(encryption::decrypt_key(value(bag)?, password, budget).map_err(
+                keys.push(encrypted_keys::decrypt_key(value(bag)?, password, budget).map_err(
                     |error| match error {
                         DecryptError::WrongPassword => DecryptError::WrongKeyPassword,
                         other => other,
@@ -82,9 +82,14 @@ fn bags(
                 let info = part.content.decode_as::<EncryptedData>()?.enc_content_info;
                 let encrypted = info.encrypted_content.ok_or(DecryptError::Damaged)?;
                 let password = password.unwrap_or_default();
-                encryption::decrypt(&info.content_enc_alg, encrypted.as_bytes(), password, budget)?
+                encrypted_keys::decrypt(
+                    &info.content_enc_alg,
+                    encrypted.as_bytes(),
+                    password,
+                    budget,
+                )?
             }
-            other => return Err(encryption::unsupported(other)),
+            other => return Err(encrypted_keys::unsupported(other)),
         };
         bags.extend(Vec::<SafeBag>::from_der(&plain)?);
     }
@@ -114,7 +119,7 @@ fn verify_mac(
         rfc5912::ID_SHA_256 => (derive_key::<sha2::Sha256>, hmac::HMAC_SHA256),
         rfc5912::ID_SHA_384 => (derive_key::<sha2::Sha384>, hmac::HMAC_SHA384),
         rfc5912::ID_SHA_512 => (derive_key::<sha2::Sha512>, hmac::HMAC_SHA512),
-        other => return Err(encryption::unsupported(other)),
+        other => return Err(encrypted_keys::unsupported(other)),
     };
     budget.spend(mac.iterations)?;
     let (secret, salt) = (pkcs12_password(password), mac.mac_salt.as_bytes());

@@ -158,7 +158,7 @@ enum State {
 }
 
 impl Exchange {
-    /// Creates an exchange that awaits the client's first message.
+    /// Creates the server side of a SASL exchange, which awaits the client's first message.
     pub fn new(mechanism: Mechanism) -> Self {
         Self(match mechanism {
             Mechanism::Plain => State::Plain,

@@ -21,7 +21,7 @@ const NEW_KEY: &str = "create a new key with `openssl genpkey -algorithm RSA -pk
 /// key…"), so the caller puts the name of the certificate or keystore before it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WeakAlgorithm {
-    /// An RSA key with this number of bits.
+    /// An RSA key that is too short. Holds its length in bits.
     #[error("has an RSA-{0} key, which is too short: {NEW_KEY}")]
     ShortRsaKey(usize),
     /// A DSA key, which `keytool` created by default in older Java versions.

@@ -36,7 +36,7 @@ pub struct Connection {
 pub struct ConnectionSettings {
     /// The client ID sent in request headers.
     pub client_id: Str,
-    /// Maximum response size in bytes.
+    /// Maximum size of a Kafka response on this connection, in bytes.
     pub response_bytes_max: usize,
 }
 

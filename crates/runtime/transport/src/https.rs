@@ -34,7 +34,7 @@ pub struct Request<'a> {
     pub body: &'a [u8],
     /// Maximum size of the response body in bytes.
     pub answer_bytes_max: usize,
-    /// Timeout for the whole exchange, including connecting.
+    /// Timeout for the whole HTTP request and its response, including connecting.
     pub timeout: Duration,
 }
 

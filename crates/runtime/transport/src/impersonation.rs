@@ -24,7 +24,8 @@ use keld_wire::{
 use crate::read_buffer::ReadBuffer;
 use crate::tls::Refused;
 
-/// The number of the tagged field. It is far above Kafka's own tags, which count up from 0.
+/// The tag number of Keld's own ApiVersions tagged field, with which a node asks to impersonate a
+/// user. It is far above Kafka's own tags, which count up from 0.
 const TAG: u32 = 10_000;
 const FIELD: &str = "ApiVersionsRequest.Principal";
 
@@ -33,7 +34,7 @@ const VERSION: i16 = 3;
 
 const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 
-/// A node's request to act as a user.
+/// A node's request that a broker treat its connection as that of another user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Impersonation {
     /// The incarnation ID with which the requesting broker is registered.
@@ -61,7 +62,8 @@ pub fn requested(request: &ApiVersionsRequest) -> Option<Impersonation> {
     Some(Impersonation { incarnation_id: incarnation_id.as_str().parse().ok()?, principal })
 }
 
-/// The response that confirms that the connection now acts as the requested principal.
+/// Builds the ApiVersions response with which a broker accepts an impersonation request. It
+/// confirms that the connection now acts as the requested principal.
 pub fn confirmation() -> ApiVersionsResponse {
     let mut response = ApiVersionsResponse::default();
     response.unknown_tagged_fields.insert(TAG, Bytes::new());

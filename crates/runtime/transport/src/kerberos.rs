@@ -73,7 +73,8 @@ impl KerberosClient {
         Ok(Self { service_name, sources: Arc::new(Mutex::new(sources)) })
     }
 
-    /// Starts an exchange with the broker at `host`, and returns it with its first message.
+    /// Starts Kerberos (SASL GSSAPI) authentication with the broker at `host`. Returns the client's
+    /// state and the first message to send.
     pub(crate) async fn begin(&self, host: &str) -> io::Result<(GssapiClient, Vec<u8>)> {
         let sources = Arc::clone(&self.sources).lock_owned().await;
         let target = format!("{}@{host}", self.service_name);

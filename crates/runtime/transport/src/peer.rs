@@ -42,7 +42,7 @@ pub enum PeerError {
     BackingOff {
         /// The node's address.
         peer: Address,
-        /// The error of the last attempt.
+        /// The error of the last connection attempt.
         reason: String,
     },
     /// The connection closed. The node may or may not have processed the request.

@@ -79,8 +79,8 @@ impl ReadBuffer {
         self.room_up_to(self.target())
     }
 
-    /// Like [`room`](Self::room), but the caller passes the desired buffer size, which it got from
-    /// [`target`](Self::target).
+    /// Like [`room`](Self::room), returns the buffer to read into and the maximum bytes to read.
+    /// The caller passes the desired buffer size, which it got from [`target`](Self::target).
     #[inline]
     pub fn room_up_to(&mut self, target: usize) -> (&mut BytesMut, usize) {
         self.limit = target.saturating_sub(self.buffer.len()).max(1);

@@ -118,7 +118,8 @@ impl SaslClient {
         Ok(Self { env: env.clone(), mechanism, source })
     }
 
-    /// Starts an exchange with the broker at `host`, and returns it with its first message.
+    /// Starts SASL authentication with the broker at `host`. Returns the client's state and the
+    /// first message to send.
     async fn begin(&self, host: &str) -> io::Result<(Exchange, Vec<u8>)> {
         let login = match &self.source {
             Source::Known(login) => login.clone(),

@@ -25,7 +25,8 @@ const PRODUCTS: [(&str, &str, u64); 12] = [
 /// simulation step.
 const NEW_VISITORS: u64 = 12;
 
-/// Maximum number of concurrent visitors. The simulation normally stays below it.
+/// The maximum number of concurrent visitors of the simulated web shop. The simulation normally
+/// stays below it.
 const VISITORS_MAX: usize = 5_000;
 
 /// An event that the web shop emits.

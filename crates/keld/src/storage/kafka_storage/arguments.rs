@@ -64,7 +64,8 @@ struct ParsedFlags {
     help: bool,
 }
 
-/// A flag: long name, short name, whether a value follows.
+/// The definition of a command-line flag: its long name, its short name, and whether it takes a
+/// value.
 type Flag = (&'static str, &'static str, bool);
 
 const CONFIG: Flag = ("--config", "-c", true);

@@ -8,8 +8,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Recovers each directory and prints the results. The exit code is 1 if a directory could not be
-/// recovered or acknowledged records are lost.
+/// Replays the journal of each log directory in `dirs`, and prints the results. Returns the exit
+/// code, which is 1 if a directory could not be recovered or acknowledged records are lost.
 pub(super) fn run(
     env: &Env,
     dirs: &[PathBuf],

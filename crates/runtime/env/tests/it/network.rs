@@ -199,7 +199,8 @@ impl Wake for Wakes {
     }
 }
 
-/// Forces the worker to poll for I/O events by making a task wait for one byte.
+/// Makes the async runtime check its sockets for I/O events. It starts a read on `back` that has to
+/// wait, and then sends one byte from `there`, the other end of the connection.
 async fn look_around(there: &mut Box<dyn Stream>, back: &mut Box<dyn Stream>) {
     let waits = poll_fn(|context| Poll::Ready(back.poll_read(context, &mut [0]).is_pending()));
     assert!(waits.await);

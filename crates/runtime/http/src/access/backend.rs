@@ -32,7 +32,7 @@ pub trait SecurityBackend: Send + Sync + Debug {
     fn record(&self, event: SecurityEvent<'_>);
 }
 
-/// The ways in which clients of a node can authenticate, beside client certificates.
+/// The ways in which clients of a node can authenticate, in addition to client certificates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AuthenticationMethods {
     /// Whether callers can authenticate with a password, which is the case if a listener enables

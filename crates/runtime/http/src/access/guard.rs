@@ -138,8 +138,8 @@ impl Guard {
         Ok(identity)
     }
 
-    /// Logs in the owner of a token that the service has validated itself, such as an OpenID
-    /// Connect ID token. The identity is current until the token expires.
+    /// Logs in the owner of a token that the HTTP service has validated itself, such as an OpenID
+    /// Connect ID token. The returned identity is valid until the token expires.
     pub fn log_in_verified(&self, owner: TokenOwner, token: Secret, peer: &Peer) -> Identity {
         let principal = Principal::new("User", owner.user).in_groups(owner.groups);
         let proof = Proof::Token { until_ms: owner.until_ms };

@@ -90,8 +90,9 @@ impl Identity {
         self.denied(action, parent).is_none()
     }
 
-    /// Like [`Self::require`], for a resource that inherits ACLs from a parent resource. The ACLs
-    /// of both are combined as in [`Self::allows_either`].
+    /// Like [`Self::require`], fails unless the caller is authorized for `action`, but also
+    /// considers the ACLs of a `parent` resource. As in [`Self::allows_either`], an allow ACL on
+    /// either resource is enough, unless a deny ACL on either forbids the action.
     pub fn require_either(
         &self,
         action: Action<'_>,

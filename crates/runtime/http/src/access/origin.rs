@@ -38,8 +38,9 @@ impl OriginPolicy {
         if is_own { Ok(()) } else { Err(Rejection::CrossSite) }
     }
 
-    /// Rejects a request for a host name that is not the node's. Only requests without credentials
-    /// need this check, because a browser sends no credentials of this node to another domain.
+    /// Guards against DNS rebinding by rejecting a request whose `Host` header is not a name of
+    /// this node. Only requests without credentials need this check, because a browser does not
+    /// send this node's credentials to another domain.
     pub(super) fn check_host(&self, request: &Parts) -> Result<(), Rejection> {
         let (name, _) = host_and_port(authority(request));
         let is_checked = self.endpoint.is_kafka_gateway()

@@ -8,11 +8,11 @@ pub enum Rule {
     /// The route requires no permission, and credentials are ignored. Used for health probes,
     /// static files and the login form.
     Public,
-    /// The route is open to any caller that the endpoint admits, and needs no ACL. Every caller
-    /// gets the same response.
+    /// The route needs no ACL, so any caller that passes the HTTP endpoint's authentication may use
+    /// it. Every caller gets the same response.
     Authenticated,
-    /// The route is open to any caller that the endpoint admits. The handler omits from the
-    /// response whatever the caller is not authorized to see.
+    /// The route needs no ACL, so any caller that passes the HTTP endpoint's authentication may use
+    /// it. The handler omits from the response whatever the caller is not authorized to see.
     Filtered,
     /// The route requires permission for this operation on the cluster. The `Guard` checks it
     /// before the handler runs.

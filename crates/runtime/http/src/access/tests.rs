@@ -1,4 +1,5 @@
-//! Tests of the guard against a backend whose users and ACLs the test changes.
+//! Tests of HTTP access control (`Guard`), with a fake security backend whose users and ACLs each
+//! test can change.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

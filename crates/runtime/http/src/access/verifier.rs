@@ -21,7 +21,8 @@ use super::credentials::Credentials;
 use super::login_throttle::Throttle;
 use super::rejection::Rejection;
 
-/// The maximum number of entries of each cache. A full cache drops an arbitrary entry.
+/// The maximum number of entries in each cache of password or token check results. A full cache
+/// drops an arbitrary entry.
 const CACHED_MAX: usize = 4096;
 
 /// How long a valid token is accepted without checking its signature again.
@@ -84,8 +85,9 @@ pub(super) struct Verifier {
     salt: [u8; 16],
     /// Correct passwords, with the stored password that each matched.
     accepted: Cache<StoredPassword>,
-    /// Wrong passwords, with the stored passwords that each did not match. They have their own
-    /// cache, so that guesses cannot evict correct passwords.
+    /// A cache of failed password checks. Each entry holds the user's stored passwords that the
+    /// attempt did not match. It is separate from the cache of correct passwords, so that guesses
+    /// cannot evict those.
     rejected: Cache<Vec<StoredPassword>>,
     /// A cache of the OAuth tokens that were found valid, with each token's owner and the time when
     /// it was validated.
@@ -124,7 +126,8 @@ impl Verifier {
         }
     }
 
-    /// Whether the credentials behind `proof` would still be accepted.
+    /// Whether an earlier login of `principal` is still valid. `proof` records how it
+    /// authenticated: a password must be unchanged, and a token must not have expired.
     pub(super) fn is_current(&self, principal: &Principal, proof: &Proof) -> bool {
         match proof {
             Proof::Password(stored) => self.backend.passwords(principal.name()).contains(stored),
@@ -212,7 +215,7 @@ fn wrong_password(user: &str) -> AuthenticationError {
     AuthenticationError(format!("invalid password, or unknown user {}", name.escape_debug()))
 }
 
-/// The first of `stored` that `password` matches.
+/// Returns the first of a user's `stored` credentials that the presented `password` matches.
 fn matching(stored: Vec<StoredPassword>, password: &str) -> Option<StoredPassword> {
     let has_scram = stored.iter().any(|stored| matches!(stored, StoredPassword::Scram(..)));
     let matched = stored.into_iter().find(|stored| is_match(stored, password));

@@ -60,7 +60,7 @@ struct PrincipalId(u32);
 impl PrincipalId {
     /// The wildcard principal `User:*`.
     const WILDCARD_USER: Self = Self(0);
-    /// A principal that appears in no ACL.
+    /// The placeholder ID for any principal that appears in no ACL.
     const UNLISTED: Self = Self(u32::MAX - 1);
     const SUPER_USER: Self = Self(u32::MAX);
 }
@@ -398,7 +398,7 @@ impl CompiledAcls {
         allowed.fold(0, |bits, operation| bits | operation.bit()).cast_signed()
     }
 
-    /// The reason [`Self::allow`] returns `false`.
+    /// Explains why `action` is not authorized. Call it after [`Self::allow`] has returned `false`.
     pub fn refusal(&self, asker: &ResolvedPrincipal, host: IpAddr, action: Action<'_>) -> Refusal {
         if !self.is_loaded {
             return Refusal::NotLoaded;

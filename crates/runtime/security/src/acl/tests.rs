@@ -1,4 +1,5 @@
-//! Compares the compiled rules with a naive oracle on random ACLs.
+//! Tests the indexed ACL authorizer against a naive reference implementation, on randomly generated
+//! ACLs.
 
 use super::entry::parse_principal;
 use super::{

@@ -30,7 +30,7 @@ const OUTSIDE_SECTION: &str =
 /// The sections of a JAAS file. `Debug` omits them, because they hold secrets.
 pub struct JaasSections {
     sections: Vec<Section>,
-    /// The first syntax error outside an entry.
+    /// The first syntax error in the JAAS file that is not inside a login module entry.
     syntax_error: Option<InvalidJaasFile>,
 }
 
@@ -133,7 +133,8 @@ impl JaasSections {
         self.sections.iter().any(|section| section.name == CLIENT_SECTION)
     }
 
-    /// Whether the file has a section for one or all listeners.
+    /// Whether the JAAS file has a `KafkaServer` section, either the general one or one for a
+    /// specific listener.
     pub fn has_server_section(&self) -> bool {
         self.sections.iter().any(|section| section.name.ends_with(SERVER_SECTION))
     }
@@ -207,7 +208,7 @@ impl Entry {
 }
 
 impl JvmProperties<'_> {
-    /// Replaces each `${name}` in an entry, as Java does.
+    /// Replaces each `${name}` in a JAAS entry with the value of that JVM property, as Java does.
     fn expand(self, entry: &str) -> Result<String, String> {
         let is_name = |name: &str| {
             let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);

@@ -43,7 +43,7 @@ pub struct InvalidShortNameRule {
     reason: String,
 }
 
-/// The reason a principal has no user name.
+/// The reason why a Kerberos principal cannot be mapped to a user name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ShortNameError {
     /// The principal has more than two components or more than one realm.
@@ -64,7 +64,7 @@ pub enum ShortNameError {
     /// The user name that a Kerberos mapping rule produced still contains `/` or `@`.
     #[error("rule `{rule}` gives the user name {name}, which must not contain / or @")]
     NotSimple {
-        /// The rule's text.
+        /// The text of the Kerberos mapping rule that produced the invalid user name.
         rule: String,
         /// The user name that the mapping rule produced.
         name: String,

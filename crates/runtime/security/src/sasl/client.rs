@@ -19,7 +19,7 @@ pub enum ClientExchangeError {
     /// The server's nonce does not start with the client's, or adds nothing to it.
     #[error("the server's SCRAM nonce does not extend the client's")]
     Nonce,
-    /// The server's iteration count would cost too much CPU time.
+    /// The server's SCRAM iteration count would cost the client too much CPU time.
     #[error("the server requires {0} SCRAM iterations, more than the limit of {ITERATIONS_MAX}")]
     TooManyIterations(NonZeroU32),
     /// The server did not prove that it has the user's credential.
@@ -107,7 +107,8 @@ enum State {
 }
 
 impl ClientExchange {
-    /// Starts an exchange and returns the first message. `nonce` must be unpredictable.
+    /// Starts the client side of SASL authentication. Returns its state and the first message to
+    /// send. `nonce` must be unpredictable.
     pub fn begin(login: ClientCredentials, nonce: &str) -> (Self, Vec<u8>) {
         let (state, message) = match &login {
             ClientCredentials::Plain { user, password } => {
@@ -149,7 +150,7 @@ impl ClientExchange {
         }
     }
 
-    /// Whether the exchange has ended, so that no further server message is expected.
+    /// Whether the SASL exchange has ended, so that no further server message is expected.
     pub fn is_satisfied(&self) -> bool {
         matches!(self.state, State::Over)
     }

@@ -28,7 +28,8 @@ pub trait SecurityContext: Send + Debug {
     /// Processes the peer's token and returns the token to send, which may be empty.
     fn step(&mut self, token: &[u8]) -> Result<Vec<u8>, GssError>;
 
-    /// Whether the context needs no further token.
+    /// Whether the GSS-API security context is established, so that no further token needs to be
+    /// exchanged.
     fn is_established(&self) -> bool;
 
     /// The authenticated client's principal. `None` on the client's side.
@@ -52,7 +53,7 @@ pub struct GssError {
 }
 
 impl GssError {
-    /// Creates an error that a retry does not fix.
+    /// Creates a Kerberos error that is not retriable.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), is_retriable: false }
     }
@@ -130,7 +131,7 @@ impl Acceptor {
     }
 }
 
-/// The client side of the exchange, after it has sent the context's first token.
+/// The client side of a SASL GSSAPI (Kerberos) exchange, after the client has sent its first token.
 #[derive(Debug)]
 pub struct GssapiClient {
     context: Box<dyn SecurityContext>,

@@ -53,7 +53,7 @@ impl ServerExchange {
     }
 }
 
-/// Extracts the token and the authorization ID from the client's first message.
+/// Extracts the bearer token and the authorization ID from the client's first OAUTHBEARER message.
 fn parse(text: &str) -> Option<(&str, &str)> {
     let (header, pairs) = text.split_once(SEPARATOR)?;
     let authorization_id = header.strip_prefix("n,")?.strip_suffix(',')?;

@@ -151,9 +151,11 @@ pub(super) struct ServerExchange {
 struct AfterClientFirst {
     /// The identity that the client gets once its SCRAM proof has been verified.
     proven: AuthenticatedUser,
-    /// The GS2 header, which the client repeats in its final message.
+    /// The GS2 header of the client's first SCRAM message, which the client must repeat in its
+    /// final message.
     header: String,
-    /// The client-first and server-first messages, which start the signed `AuthMessage`.
+    /// The SCRAM client-first and server-first messages. They form the start of the `AuthMessage`
+    /// that both sides sign.
     signed: String,
     nonce: String,
     credential: ScramCredential,

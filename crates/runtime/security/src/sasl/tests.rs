@@ -42,7 +42,8 @@ fn credential(hash: ScramHash, password: &str, salt: &[u8], iterations: u32) -> 
     ScramCredential::of_salted(hash, &salted, salt.to_vec(), iterations)
 }
 
-/// Runs an exchange to completion and returns the authenticated identity.
+/// Runs SASL authentication between a client and a server to completion, and returns the
+/// authenticated identity.
 fn run(login: ClientCredentials) -> Result<AuthenticatedUser, Denied> {
     let mut server = Exchange::new(login.mechanism());
     let (mut client, mut message) = ClientExchange::begin(login, "client");

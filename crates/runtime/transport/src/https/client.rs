@@ -30,10 +30,10 @@ pub struct HttpClient {
     pool: Client<EnvConnector, Full<Bytes>>,
 }
 
-/// The limits of one request.
+/// The time and response size limits of one HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestLimits {
-    /// Timeout for the whole exchange, from connecting to the end of the response.
+    /// Timeout for the whole HTTP request, from connecting to the end of the response.
     pub timeout: Duration,
     /// Maximum size of the response body in bytes.
     pub body_bytes_max: usize,

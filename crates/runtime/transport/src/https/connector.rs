@@ -91,7 +91,8 @@ impl tower_service::Service<Uri> for EnvConnector {
     }
 }
 
-/// Whether a connection has already carried a response.
+/// Whether a pooled HTTP connection has already carried a response, so that the next request reuses
+/// it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IsReused(pub(super) Arc<AtomicBool>);
 

@@ -179,8 +179,9 @@ impl Gss {
         Ok(self.display(&full)?.trim_start_matches("x@").to_owned())
     }
 
-    /// Creates a context with the credentials of `principal` in `store`, whose entries name keytabs
-    /// and ticket caches. A client passes `service@host` as `target`, and a server passes `None`.
+    /// Creates a GSS-API security context with the credentials of `principal`. `store` lists the
+    /// keytabs and ticket caches in which to look for them. A client passes `service@host` as
+    /// `target`, and a server passes `None`.
     pub(super) fn context(
         self,
         principal: Option<&str>,

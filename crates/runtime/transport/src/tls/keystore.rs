@@ -34,7 +34,7 @@ pub(super) struct Identity {
     pub(super) certified: Arc<CertifiedKey>,
 }
 
-/// The reason a key cannot be used.
+/// The reason why a private key cannot be used for TLS.
 #[derive(Debug, thiserror::Error)]
 enum UnusableKey {
     #[error("the keystore {0}")]

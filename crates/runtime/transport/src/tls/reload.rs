@@ -28,7 +28,8 @@ struct Current<C> {
 }
 
 impl<C: Send + Sync + 'static> ReloadingConfig<C> {
-    /// Builds the initial configuration. Blocks while reading the files.
+    /// Builds the initial TLS configuration by calling `make`. Blocks while reading the keystore
+    /// and truststore files.
     pub(super) fn new(
         env: &Env,
         options: &SslOptions,

@@ -30,7 +30,9 @@ impl Authority {
         Self { signer, pem: kept.certificate }
     }
 
-    /// Issues a key and certificate in PEM. The CA certificate deliberately comes first.
+    /// Issues a key and a certificate for `name`, and returns them in one PEM text with the CA
+    /// certificate. The CA certificate comes first on purpose, to test that the order does not
+    /// matter.
     fn identity(&self, name: &str, until_ms: i64) -> String {
         let hosts = ["node".to_owned()];
         let request = Request { name, hosts: &hosts, from_ms: 0, until_ms };
@@ -87,7 +89,8 @@ struct Sides {
 }
 
 impl Sides {
-    /// Runs `act` with a server and a client that use these options.
+    /// Runs the test closure `act` on a simulated network, with a TLS server and a TLS client that
+    /// use the options `server` and `client`.
     fn act<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         server: &SslOptions,
         client: &SslOptions,
@@ -142,7 +145,8 @@ impl Sides {
         (served.map_err(|error| error.to_string()), asked.map_err(|error| error.to_string()))
     }
 
-    /// Returns the client's error when a man in the middle rewrites the TLS versions it offers.
+    /// Simulates a man in the middle who replaces the TLS versions in the ClientHello with
+    /// `versions`. Returns the client's handshake error.
     async fn offer(mut self, versions: [u8; 4]) -> String {
         const OFFERED: [u8; 9] = [0, 43, 0, 5, 4, 3, 4, 3, 3];
         let (mut of_client, connected) = self.ends().await;
@@ -177,8 +181,8 @@ async fn record(stream: &mut dyn Stream) -> Vec<u8> {
     found
 }
 
-/// The results of a test TLS connection: the client certificate's subject as the server saw it, and
-/// the client's outcome.
+/// The results of a test TLS connection: the subject of the client certificate as the server saw
+/// it, and whether the client succeeded.
 type Met = (Result<Option<String>, String>, Result<(), String>);
 
 fn meet(server: SslOptions, client: SslOptions) -> Met {

@@ -8,7 +8,7 @@ use keld_config::{Secret, SslOptions};
 use keld_env::Disk;
 use keld_security::certificate::Certificate;
 use keld_security::revocation_list::RevocationListHeader;
-use keld_security::version_upgrade::Upgraded;
+use keld_security::v1_certificate_upgrade::Upgraded;
 use keld_security::{jks, pem, pkcs12};
 use rustls::pki_types::CertificateDer;
 use std::cmp::Reverse;

@@ -12,7 +12,7 @@ use super::curve_p521::{ALGORITHMS, PeerAlgorithm};
 use super::truststore::{RevocationList, Truststore};
 use keld_config::{ClientAuth, SslOptions};
 use keld_security::certificate::Certificate;
-use keld_security::version_upgrade::Upgraded;
+use keld_security::v1_certificate_upgrade::Upgraded;
 use keld_security::weak_algorithms::WeakAlgorithm;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::verify_tls13_signature_with_raw_key;

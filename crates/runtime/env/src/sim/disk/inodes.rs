@@ -1,7 +1,9 @@
-//! The state of the simulated disk: inodes with live and durable content, and how a crash decides.
+//! The state of the simulated disk: each inode's current (`live`) content, its `durable` content,
+//! and the rules for what survives a crash.
 //!
-//! Invariants: `live` of a file is `durable` with all `pending` applied in order; the live entries
-//! of all directories are their durable entries with all `pending_names` applied in order.
+//! Invariants: a file's `live` content is `durable` with all `pending` operations applied in order.
+//! The live entries of all directories are their durable entries with all `pending_names` applied
+//! in order.
 
 use super::SECTOR_BYTES;
 use crate::disk::{DirEntry, FileKind};
@@ -35,7 +37,8 @@ pub enum Crash {
     Keep(Vec<bool>),
 }
 
-/// A replayable change to the disk.
+/// One operation on the simulated disk, such as a write, rename or sync. It can be replayed to
+/// rebuild the disk's state.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     CreateFile { dir: Inode, name: String, inode: Inode },

@@ -27,7 +27,8 @@ type UpgradeFields = fn(Vec<&[u8]>) -> Option<Vec<&[u8]>>;
 /// A version 1 certificate or CRL, re-encoded in the newer X.509 version that `webpki` can parse.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Upgraded {
-    /// The whole certificate or CRL, with the original signature.
+    /// The DER bytes of the whole re-encoded certificate or CRL, which keeps its original
+    /// signature.
     pub der: Vec<u8>,
     /// The to-be-signed portion of the re-encoded certificate or CRL in `der`. A verifier expects
     /// the signature to cover these bytes.

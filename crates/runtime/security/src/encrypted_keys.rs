@@ -21,7 +21,8 @@ use x509_cert::spki::AlgorithmIdentifierOwned;
 
 /// Limit on the iterations of one key derivation, so that a file cannot consume minutes of CPU.
 const ITERATIONS_MAX: u32 = 10_000_000;
-/// Limit on the iterations of all key derivations of one file.
+/// The limit on the total iterations of all key derivations that decrypting one key or keystore
+/// file needs.
 const FILE_ITERATIONS_MAX: u32 = 5 * ITERATIONS_MAX;
 
 /// The block size of DES and RC2, which is also the salt length of OpenSSL's PEM encryption.
@@ -71,7 +72,8 @@ impl From<der::Error> for DecryptError {
     }
 }
 
-/// The key derivation iterations that the rest of a file may still use.
+/// The remaining number of key derivation iterations that decrypting one key or keystore file may
+/// use. The limit bounds the CPU time that a file can consume.
 #[derive(Debug)]
 pub(crate) struct IterationBudget(u32);
 

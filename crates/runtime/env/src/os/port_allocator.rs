@@ -16,8 +16,8 @@ const FIRST_PORT: u16 = 10_752;
 const BLOCK_PORTS: u16 = 64;
 const BLOCKS: u16 = 344;
 
-/// The maximum number of 64-port ranges that one process keeps reserved for handing out free ports.
-/// Beyond that it releases its oldest range. By then it has handed out about 4,000 later ports.
+/// The maximum number of 64-port ranges that one process reserves for handing out free ports. At
+/// the limit it releases its oldest range, whose ports were handed out about 4,000 ports earlier.
 const CLAIMS_MAX: usize = 64;
 
 static ALLOCATOR: Mutex<PortAllocator> = Mutex::new(PortAllocator::new());

@@ -1,4 +1,5 @@
-//! Opens the store of tiered storage, with credentials from the options, a file or the environment.
+//! Opens the object store that tiered storage uses, with credentials from the broker options, a
+//! file or the environment.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -38,12 +38,12 @@ pub struct MeteredStore {
 }
 
 impl MeteredStore {
-    /// Wraps `inner`, with all counts at zero.
+    /// Wraps the object store `inner` to count its requests. All counts start at zero.
     pub fn new(inner: Arc<dyn ObjectStore>) -> Self {
         Self { inner, meter: Meter::default() }
     }
 
-    /// The counts since the store was created.
+    /// The numbers of object store requests and bytes since this wrapper was created.
     pub fn counts(&self) -> RequestCounts {
         self.meter.update(|counts| *counts)
     }
