@@ -5,27 +5,29 @@
 //! The crate is sans-IO. The broker does the I/O (`crates/node/broker/src/catalog`) and makes the
 //! [`Plan`], which `keld restore` applies.
 
-mod compacted_copies;
-mod envelope;
+mod checkpoint_builder;
+mod checksummed_json;
+mod compacted_topic_backup;
 mod id;
 pub mod keys;
-mod mark;
-mod mark_builder;
 mod metadata;
+mod offset_checkpoint;
 mod plan;
 mod query;
-mod segment_chain;
-mod transaction_cut;
+mod restore_end_offsets;
+mod segment_selection;
 
-pub use compacted_copies::{Chunk, Generation, generation_for, generations};
-pub use envelope::{DecodeError, decode, encode};
+pub use checkpoint_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
+pub use checksummed_json::{DecodeError, decode, encode};
+pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations};
 pub use id::{Id, PartitionKey};
-pub use mark::{Commit, CommittedOffset, GroupOffsets, Mark, PartitionMark, PartitionMarks};
-pub use mark_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
 pub use metadata::{
     AclEntry, Configs, DeletedTopic, Metadata, Quota, Settings, Storage, TopicEntry,
 };
+pub use offset_checkpoint::{
+    Commit, CommittedOffset, GroupOffsets, Mark, PartitionMark, PartitionMarks,
+};
 pub use plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
 pub use query::{AdoptionState, AdoptionStatus, CatalogQuery, CatalogResponse, Problem};
-pub use segment_chain::{StoredSegment, gaps, segment_chain};
-pub use transaction_cut::{Cut, Limit, cut};
+pub use restore_end_offsets::{Cut, Limit, cut};
+pub use segment_selection::{StoredSegment, gaps, segment_chain};

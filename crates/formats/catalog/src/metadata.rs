@@ -25,7 +25,7 @@ pub struct Metadata {
     pub scram_users: Vec<String>,
 }
 
-/// A topic in the catalog.
+/// A topic's metadata as saved in the restore catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TopicEntry {
     /// The topic's name.
@@ -40,8 +40,9 @@ pub struct TopicEntry {
     pub storage: Storage,
     /// The topic's config overrides.
     pub configs: Configs,
-    /// The topic's inherited broker defaults that affect which records are kept. A restore sets one
-    /// as a topic config if the new cluster's default differs.
+    /// The broker defaults that the topic inherited for settings that affect which records are
+    /// kept. If the new cluster has a different default, a restore sets the old value as a topic
+    /// config.
     pub inherited: Configs,
     /// How long the topic's backup copies stay in the object store after the topic is deleted, in
     /// milliseconds.
@@ -68,7 +69,8 @@ pub struct DeletedTopic {
     pub id: Id,
     /// The number of partitions.
     pub partitions: i32,
-    /// The end of the grace period, in Unix milliseconds.
+    /// The time until which the deleted topic's backup copies stay in the object store, in Unix
+    /// milliseconds.
     pub expires_ms: i64,
 }
 

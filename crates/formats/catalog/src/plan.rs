@@ -2,8 +2,8 @@
 //! restore` applies it.
 
 use crate::id::Id;
-use crate::mark::GroupOffsets;
 use crate::metadata::{AclEntry, Configs, Settings, Storage};
+use crate::offset_checkpoint::GroupOffsets;
 use serde::{Deserialize, Serialize};
 
 /// A request to plan a restore: the topics, the point in time and other options.
@@ -13,7 +13,7 @@ pub struct PlanRequest {
     pub topics: Vec<String>,
     /// A new name for the restored topic, when exactly one topic is restored.
     pub rename: Option<String>,
-    /// The catalog to restore from. By default the broker chooses.
+    /// The ID of the restore catalog to restore from. By default the broker chooses one.
     pub source: Option<Id>,
     /// The point in time to restore to, in Unix milliseconds. `None` restores up to the newest
     /// record.
@@ -28,11 +28,11 @@ pub struct PlanRequest {
 /// has lost its disks, so there can be several.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Source {
-    /// The catalog's id.
+    /// The ID of the restore catalog.
     pub id: Id,
     /// The ID of the cluster that wrote the catalog.
     pub cluster_id: String,
-    /// Whether this is the catalog that the running cluster writes.
+    /// Whether this is the restore catalog that the running cluster writes to.
     pub is_current: bool,
     /// The time of the catalog's oldest mark (offset checkpoint), in Unix milliseconds.
     pub oldest_ms: i64,
@@ -47,7 +47,7 @@ pub struct Source {
 pub struct Plan {
     /// The location of the object store that the restore reads from.
     pub location: String,
-    /// The catalog to restore from.
+    /// The restore catalog in the object store from which the cluster is restored.
     pub source: Source,
     /// The time of the mark (offset checkpoint) that the restore plan is based on, in Unix
     /// milliseconds.
@@ -75,7 +75,7 @@ pub struct Plan {
 pub struct TopicPlan {
     /// The name of the restored topic.
     pub name: String,
-    /// The topic's id in the catalog.
+    /// The ID that the topic had in the cluster that wrote the restore catalog.
     pub source_id: Id,
     /// Whether this cluster already has a topic with the restored topic's name, and whether this
     /// restore created it.
@@ -96,13 +96,15 @@ pub struct TopicPlan {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// No topic has the name.
+    /// The target cluster has no topic with the name of the topic to restore.
     Absent,
-    /// The topic exists, because an interrupted run of the same restore created it.
+    /// The topic to restore already exists, because an interrupted run of the same restore created
+    /// it.
     Restoring,
-    /// The topic exists, because an earlier run of the same restore has finished it.
+    /// The topic to restore already exists, because an earlier run of the same restore completed
+    /// it.
     Restored,
-    /// An unrelated topic already has the name.
+    /// The target cluster already has an unrelated topic with the name of the topic to restore.
     Exists,
 }
 
@@ -116,8 +118,8 @@ pub struct PartitionPlan {
     /// The number of offsets in the object store that the restore leaves out, so that no
     /// transaction is restored in part.
     pub left_out: i64,
-    /// The number of offsets that the partition had at the catalog's checkpoint, but that the
-    /// object store lacks.
+    /// The number of offsets that cannot be restored because they were never uploaded or are
+    /// missing from the object store, although the partition had them at the restore checkpoint.
     pub not_stored: i64,
     /// The size of the objects that hold the restored records.
     pub bytes: u64,

@@ -3,7 +3,7 @@
 //! A query is the name of a hidden broker config, `keld.catalog.` followed by JSON. DescribeConfigs
 //! returns the JSON of the response, split over the values of several entries.
 
-use crate::mark_builder::{CommitsReport, JournalPosition, OffsetsReport};
+use crate::checkpoint_builder::{CommitsReport, JournalPosition, OffsetsReport};
 use crate::plan::{Plan, PlanRequest, Source};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,8 +21,9 @@ pub enum CatalogQuery {
     /// Asks for the offsets of the broker's partitions and groups. This is the first step of
     /// collecting a mark (offset checkpoint).
     Offsets,
-    /// Asks for the transaction commits after the given journal position, and lets the broker
-    /// forget those before it. This is the second step of collecting a mark (offset checkpoint).
+    /// Asks for the transaction commits that the broker has coordinated since the given position in
+    /// its list of commits. The broker may then forget the earlier ones. This is the second step of
+    /// collecting an offset checkpoint for restores.
     Commits(Option<JournalPosition>),
     /// Asks for the list of restore catalogs in the object store.
     Sources,
@@ -55,17 +56,18 @@ pub enum CatalogResponse {
     /// The state of each partition that the broker is restoring, in response to an `Adoptions`
     /// query.
     Adoptions(Vec<AdoptionStatus>),
-    /// A `Flush` or `TakeOver` query has succeeded.
+    /// A restore catalog query that returns no data (`Flush` or `TakeOver`) has succeeded.
     Done,
-    /// The broker is still working. Repeat the query.
+    /// The broker has not finished the restore catalog query yet. The client should repeat the
+    /// query.
     Working {
         /// The number of steps of the query's work that are finished. For a restore plan, a step is
         /// the inspection of one partition.
         done: u64,
-        /// The total number of steps in the query's work, or 0 if unknown.
+        /// The total number of steps that the restore catalog query takes, or 0 if unknown.
         total: u64,
     },
-    /// The query failed.
+    /// The restore catalog query failed.
     Failed(Problem),
 }
 
@@ -103,7 +105,7 @@ pub struct AdoptionStatus {
 pub enum AdoptionState {
     /// The leader is still restoring the partition, or its followers are still catching up.
     Running,
-    /// All in-sync replicas have the restored log.
+    /// The partition's restore is finished: all in-sync replicas have the restored log.
     Done,
     /// The last attempt to restore the partition failed. The leader will try again.
     Failed(Problem),

@@ -41,8 +41,8 @@ pub struct UnreadRecords {
     pub first: Vec<FirstUnread>,
 }
 
-/// The first record that a consumer would read from a given committed offset, which determines its
-/// lag in time.
+/// The first record that a consumer would read from a given committed offset. The record's
+/// timestamp determines the consumer's lag in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FirstUnread {
@@ -106,7 +106,7 @@ pub struct LagTotals {
 pub struct GroupBacklog {
     /// The group ID.
     pub group: String,
-    /// The number of members.
+    /// The number of members in the consumer group.
     pub members: usize,
     /// The time since the group last committed an offset, in seconds, if known.
     pub idle_s: Option<i64>,
@@ -116,7 +116,8 @@ pub struct GroupBacklog {
     pub behind_s: Option<i64>,
     /// The topic in which the group is furthest behind.
     pub topic: String,
-    /// The change of the lag since an earlier measurement. `None` if there was none.
+    /// How the consumer group's lag has changed since an earlier measurement. `None` if there is no
+    /// earlier measurement.
     pub trend: Option<LagTrend>,
 }
 
@@ -124,14 +125,15 @@ pub struct GroupBacklog {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LagTrend {
-    /// The lag has increased.
+    /// The consumer group's lag has increased since the earlier measurement.
     Growing,
-    /// The lag is the same.
+    /// The consumer group's lag is the same as at the earlier measurement.
     Steady,
-    /// The lag has decreased.
+    /// The consumer group's lag has decreased since the earlier measurement.
     Shrinking,
-    /// The group has read everything that existed at the earlier measurement. If its unread records
-    /// look old, their producers set old timestamps.
+    /// The consumer group has read every record that existed when its lag was measured earlier, so
+    /// it is keeping up. If its unread records look old, that is because their producers set old
+    /// timestamps.
     KeepingUp,
 }
 

@@ -1,7 +1,9 @@
-//! A broker's record of a deleted topic during its grace period (`docs/design/undelete.md`).
+//! A broker's description of a deleted topic, kept for as long as the topic can be undeleted
+//! (`docs/design/undelete.md`).
 //!
-//! The same JSON lines are the broker's file on disk and its response to a query, so the field
-//! names are a released format. Readers skip lines that they do not know.
+//! The description is a series of JSON lines. The broker both stores them on disk and sends them in
+//! responses, so the field names must stay compatible between releases. Readers skip lines that
+//! they do not know.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,16 +16,18 @@ pub const DELETED_TOPICS_QUERY: &str = "keld.deleted.topics";
 /// A broker's response to [`DELETED_TOPICS_QUERY`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeletedTopics {
-    /// The broker's grace period setting, and its progress in removing the topic's directories.
+    /// The broker's setting for how long deleted topics can be undeleted, and its progress in
+    /// removing a deleted topic's directories.
     pub broker: GraceStatus,
     /// The deleted topics.
     pub topics: Vec<DeletedTopic>,
 }
 
-/// A broker's state regarding topic deletion, sent as the first line of [`DeletedTopics`].
+/// A broker's setting for how long deleted topics can be undeleted, and its progress in removing
+/// their directories. It is sent as the first line of [`DeletedTopics`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct GraceStatus {
-    /// The broker's `keld.topic.delete.grace.ms`.
+    /// The broker's `keld.topic.delete.grace.ms`: how long a deleted topic can be undeleted.
     pub grace_ms: i64,
     /// The number of the deleted topic's directories that the broker has yet to remove. It is set
     /// only in response to a query for one topic.
@@ -33,19 +37,20 @@ pub struct GraceStatus {
 /// A deleted topic as one broker saw it at the time of deletion.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeletedTopic {
-    /// The topic's identity and grace period.
+    /// The deleted topic's name and ID, and the period during which it can be undeleted.
     pub summary: DeletedTopicSummary,
     /// The topic's config overrides.
     pub configs: BTreeMap<String, String>,
     /// All partitions of the topic, in order.
     pub partitions: Vec<DeletedPartition>,
-    /// The replicas that this broker still keeps, by partition.
+    /// The deleted topic's replicas that this broker keeps on disk so that the topic can be
+    /// undeleted, by partition index.
     pub replicas: BTreeMap<i32, KeptReplica>,
-    /// The committed offsets of the groups that this broker coordinated.
+    /// The committed offsets in the deleted topic, of the groups that this broker coordinated.
     pub offsets: Vec<KeptOffset>,
 }
 
-/// The identity and grace period of a deleted topic.
+/// A deleted topic's name and ID, and the period during which it can be undeleted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct DeletedTopicSummary {
     /// The topic name.
@@ -54,17 +59,19 @@ pub struct DeletedTopicSummary {
     pub id: String,
     /// The time of deletion, in Unix milliseconds.
     pub deleted_ms: i64,
-    /// The end of the grace period, in Unix milliseconds.
+    /// The time until which the deleted topic can be undeleted, in Unix milliseconds.
     pub expires_ms: i64,
     /// The number of partitions.
     pub partitions: usize,
-    /// The size of the replicas that this broker still keeps.
+    /// The size in bytes of the deleted topic's replicas that this broker still keeps on disk.
     pub bytes: u64,
-    /// Whether this broker erased its replicas early because its disk was filling.
+    /// Whether this broker erased the deleted topic's replicas before the undelete period ended,
+    /// because its disk was filling up.
     pub is_evicted: bool,
     /// Whether the topic has been undeleted.
     pub is_undeleted: bool,
-    /// Whether committed offsets may be missing, because a coordinator was still loading.
+    /// Whether the deleted topic's saved group offsets may be incomplete, because a group
+    /// coordinator was still loading.
     pub lacks_offsets: bool,
 }
 
@@ -73,14 +80,15 @@ pub struct DeletedTopicSummary {
 pub struct DeletedPartition {
     /// The assigned brokers.
     pub replicas: Vec<i32>,
-    /// The brokers that had every committed record, the leader first.
+    /// The brokers whose replicas had every committed record when the topic was deleted, the leader
+    /// first.
     pub complete: Vec<i32>,
     /// The partition's leader epoch when the topic was deleted.
     pub leader_epoch: i32,
 }
 
-/// The log offsets and size of a deleted topic's replica, which the broker keeps during the grace
-/// period.
+/// The log offsets and size of a deleted topic's replica, which the broker keeps on disk for as
+/// long as the topic can be undeleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct KeptReplica {
     /// The log start offset.

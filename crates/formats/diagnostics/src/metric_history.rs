@@ -138,7 +138,8 @@ impl MetricHistory {
         series
     }
 
-    /// Adds `amount` to the value of the counter `figure` of the subject `about` for `minute`.
+    /// Adds `amount` to the counter named `figure` for the given minute. `about` is the node,
+    /// topic, group or client that the counter measures.
     pub fn add(&mut self, minute: i64, about: &Subject, figure: &'static str, amount: u64) {
         if amount > 0 {
             let series = self.series(minute, about, figure);
@@ -146,8 +147,8 @@ impl MetricHistory {
         }
     }
 
-    /// Sets the value of the gauge `figure` of the subject `about` for `minute`. A value of zero
-    /// does not create a new series.
+    /// Sets the gauge named `figure` to `value` for the given minute. `about` is the node, topic,
+    /// group or client that the gauge measures. A value of zero does not create a new series.
     pub fn set(&mut self, minute: i64, about: &Subject, figure: &'static str, value: u64) {
         if value > 0 || self.all.contains_key(&(about.clone(), figure)) {
             self.series(minute, about, figure).now = value;
@@ -170,7 +171,8 @@ impl MetricHistory {
         }
     }
 
-    /// Returns the series of all metrics of the subject `about`, with values up to `minute`.
+    /// Returns the history of every metric of the node, topic, group or client `about`, with values
+    /// up to `minute`.
     pub fn of(&self, about: &Subject, minute: i64) -> Vec<MetricSeries> {
         let own = self.all.iter().filter(|((subject, _), _)| subject == about);
         own.map(|((_, figure), series)| {

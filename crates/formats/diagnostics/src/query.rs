@@ -10,14 +10,14 @@ const PREFIX: &str = "keld.figures.";
 /// The resource that a diagnostics query or metric series is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Subject {
-    /// The diagnostics subject is the node as a whole. The results of all nodes together describe
-    /// the cluster.
+    /// The diagnostics query or metric is about the whole node. The results of all nodes together
+    /// describe the cluster.
     Cluster,
-    /// The topic with this name.
+    /// The diagnostics query or metric is about the topic with this name.
     Topic(String),
-    /// The group with this group ID.
+    /// The diagnostics query or metric is about the consumer group with this ID.
     Group(String),
-    /// The clients with this client ID or user name.
+    /// The diagnostics query or metric is about the clients with this client ID or user name.
     Client(String),
 }
 
@@ -37,10 +37,11 @@ pub enum DiagnosticsQuery {
     Unread(Vec<UnreadQuery>),
     /// Asks for the last 24 hours of metric history of the given node, topic, group or client.
     MetricSeries(Subject),
-    /// Asks the node to sample, starting now, what the clients of a node, topic or group are
-    /// waiting for.
+    /// Asks the node to sample for a short period, starting now, what client requests are waiting
+    /// for. The sampling covers the whole node, one topic or one group.
     Watch {
-        /// The node, topic or group whose clients' waits are sampled.
+        /// The node, topic or group for which the node samples what client requests are waiting
+        /// for.
         subject: Subject,
         /// The sampling duration, in milliseconds.
         ms: u32,

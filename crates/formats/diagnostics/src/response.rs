@@ -29,11 +29,13 @@ pub enum DiagnosticsResponse {
     Tiering(TieringStatus),
     /// The lag of the groups that the node coordinates.
     Lag(LagReport),
-    /// One result for each partition of the query; `None` if the node does not lead it.
+    /// The response to a consumer lag query: the high watermark and first unread records of each
+    /// queried partition. An entry is `None` if the node does not lead that partition.
     Unread(Vec<Option<UnreadRecords>>),
     /// The history of each metric of the queried node, topic, group or client.
     MetricSeries(Vec<MetricSeries>),
-    /// The results of sampling what clients were waiting for, in response to a `Watch` query.
+    /// The response to a `Watch` query, for which the node samples over a short period what its
+    /// clients' requests are waiting for.
     Watch(Profile),
 }
 
@@ -109,17 +111,19 @@ pub struct LatencyMillis {
 pub struct Profile {
     /// How long the node actually sampled what its clients were waiting for, in milliseconds.
     pub watched_ms: u64,
-    /// The sampling results for each partition of the sampled topic that the node leads.
+    /// The results of sampling produce and replication delays, for each partition of the topic that
+    /// the node leads.
     pub partitions: Vec<PartitionProfile>,
     /// The totals of the requests during the sampling period, by client, API and topic.
     pub clients: Vec<ClientProfile>,
     /// The disk sync (fsync) latency of each of the node's log directories.
     pub disks: Vec<DiskProfile>,
-    /// The quotas that are at least half used.
+    /// The quotas of which at least half was used during the sampling period.
     pub quotas: Vec<QuotaProfile>,
 }
 
-/// The results of repeatedly sampling one partition's offsets and the cause of its commit delays.
+/// The results of sampling one partition repeatedly: its offsets, and what produced batches were
+/// waiting for before they were committed.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PartitionProfile {
     /// The partition index.
@@ -135,13 +139,13 @@ pub struct PartitionProfile {
     /// The number of times that the partition's state was sampled.
     #[serde(rename = "looks")]
     pub samples: u32,
-    /// The number of times that sampling the partition found an append waiting to be committed.
+    /// The number of samples in which a produced batch was waiting to be committed in the
+    /// partition.
     pub awaited: u32,
-    /// The number of times that sampling the partition found an append waiting for the leader's
-    /// disk.
+    /// The number of samples in which a produced batch was waiting for the partition leader's disk.
     pub disk: u32,
-    /// For each follower, by broker ID, the number of times that sampling the partition found an
-    /// append waiting for that follower.
+    /// For each follower, by broker ID, the number of samples in which a produced batch was waiting
+    /// for that follower to replicate it.
     pub replicas: BTreeMap<i32, u32>,
     /// The milliseconds since each out-of-sync replica was last caught up, if known, by broker ID.
     pub out_of_sync: BTreeMap<i32, Option<i64>>,
@@ -205,7 +209,7 @@ pub struct QuotaProfile {
     pub topic: Option<String>,
     /// The quota's limit, in the unit of that quota, such as bytes per second.
     pub limit: f64,
-    /// The usage as a percentage of the limit. May exceed 100.
+    /// The quota's usage as a percentage of its limit. May exceed 100.
     pub percent: f64,
 }
 
@@ -285,8 +289,9 @@ impl SlowRequest {
         ((self.took_ms - chosen).max(0.0) * 1e3).round() / 1e3
     }
 
-    /// Whether the request is a [long poll](crate::LatencyBreakdown::is_long_poll) that was not
-    /// slow. Nodes that run earlier Keld versions report such requests as slow.
+    /// Whether the request is a [long poll](crate::LatencyBreakdown::is_long_poll) that took long
+    /// only because it waited for new records or group members. Earlier Keld versions wrongly
+    /// report such requests as slow.
     pub fn is_long_poll(&self) -> bool {
         let delay_ms = self.delay_ms();
         self.spent_ms.data > Some(delay_ms) && delay_ms < LONG_POLL_SLOW_MIN.as_secs_f64() * 1e3

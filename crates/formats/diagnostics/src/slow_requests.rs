@@ -23,8 +23,8 @@ const NAME_MAX: usize = 200;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The slow request log attributes a blocked socket write to a response only if the write blocked
-/// within this time after the response was ready.
+/// The longest delay between a response becoming ready and a socket write blocking, for which the
+/// slow request log still attributes the blocked write to that response.
 const UNSENT_MAX: Duration = Duration::from_millis(20);
 
 /// The breakdown of a request's latency.
@@ -114,7 +114,8 @@ impl LatencyBreakdown {
 }
 
 impl Request {
-    /// Truncates the client ID, user name and topic list to their limits.
+    /// Truncates the request's client ID and user name to `NAME_MAX` bytes, and its topic list to
+    /// `TOPICS_MAX` entries.
     pub fn shorten(&mut self) {
         for name in [&mut self.client, &mut self.user] {
             name.truncate(name.floor_char_boundary(NAME_MAX));
@@ -152,9 +153,9 @@ impl SlowRequestLog {
         threshold(kept)
     }
 
-    /// Records that a write to `connection` blocked at the time `since` and took `took`. The time
-    /// is attributed to the slow request whose response was being sent, if the log has that
-    /// request.
+    /// Records how long sending a response was blocked, if its request is in the slow request log.
+    /// `connection` is the connection ID, `since` is when the socket write blocked, and `took` is
+    /// how long it stayed blocked.
     pub fn sent(&mut self, connection: u64, since: Duration, took: Duration) {
         let is_it = |known: &&mut Request| {
             let made = known.id.1 + known.spent.made();

@@ -16,20 +16,20 @@ pub struct TieringStatus {
 pub struct StoreStatus {
     /// The object store's location: its bucket and prefix, or its directory.
     pub location: String,
-    /// The object store's current fault. It is cleared when a request of the kind that failed
-    /// succeeds.
+    /// The ongoing problem with the object store, if any. It is cleared once the kind of request
+    /// that failed, such as a read or a write, succeeds again.
     pub fault: Option<TieringFault>,
-    /// Requests to the store.
+    /// Counts of the requests to the object store.
     pub requests: StoreRequests,
-    /// Bytes written to the store.
+    /// The number of bytes uploaded to the object store.
     pub uploaded_bytes: u64,
-    /// Bytes read from the store.
+    /// The number of bytes downloaded from the object store.
     pub downloaded_bytes: u64,
-    /// Reads that the disk cache served.
+    /// The number of tiered storage reads that the disk cache served.
     pub cache_hits: u64,
-    /// Reads that waited for a download.
+    /// The number of tiered storage reads that missed the disk cache and waited for a download.
     pub cache_misses: u64,
-    /// The current size of the disk cache.
+    /// The current size of the tiered storage disk cache, in bytes.
     pub cache_bytes: u64,
 }
 
@@ -38,13 +38,14 @@ pub struct StoreStatus {
 pub struct StoreRequests {
     /// The number of read (GET) requests.
     pub get: u64,
-    /// Writes, including each step of a multipart upload.
+    /// The number of write (PUT) requests to the object store, including each step of a multipart
+    /// upload.
     pub put: u64,
     /// The number of list requests.
     pub list: u64,
     /// The number of delete requests.
     pub delete: u64,
-    /// Requests of any kind that failed.
+    /// The number of object store requests of any kind that failed.
     pub failed: u64,
 }
 
@@ -65,7 +66,7 @@ pub struct PartitionTiering {
     pub local_bytes: u64,
     /// The remote size and upload lag. `None` while the segment metadata is loading.
     pub remote: Option<RemoteUsage>,
-    /// The partition's current fault.
+    /// The problem that currently affects the partition's tiered storage, if any.
     pub fault: Option<TieringFault>,
 }
 
@@ -84,12 +85,12 @@ pub struct RemoteUsage {
     pub upload_lag_segments: u64,
 }
 
-/// A current fault of the store or of one partition.
+/// An ongoing tiered storage problem, of the object store as a whole or of one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TieringFault {
-    /// The kind of fault.
+    /// The kind of tiered storage fault.
     pub kind: FaultKind,
-    /// When the fault began, in Unix milliseconds.
+    /// When the tiered storage fault began, in Unix milliseconds.
     pub since_ms: i64,
     /// The error message, which names the affected object and the cause.
     pub message: String,
@@ -99,17 +100,17 @@ pub struct TieringFault {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FaultKind {
-    /// The store cannot be reached, or responds with errors.
+    /// The object store cannot be reached, or responds with errors.
     Unreachable,
-    /// Requests to the store time out.
+    /// Requests to the object store time out.
     Slow,
-    /// The store has no space left.
+    /// The object store has no space left.
     Full,
-    /// The store rejects the credentials.
+    /// The object store rejects the broker's credentials.
     AccessDenied,
-    /// The credentials have expired.
+    /// The broker's credentials for the object store have expired.
     CredentialsExpired,
-    /// The broker's store settings are missing or unusable.
+    /// The broker's object store settings are missing or unusable.
     Misconfigured,
     /// Another cluster owns the object store's key prefix, so this cluster may not write there.
     ForeignPrefix,

@@ -1,7 +1,9 @@
-//! Broker-side filtering for a client's search: decides which stored batches need not be sent.
+//! Broker-side filtering of a fetch: decides which record batches cannot match the client's search
+//! and so need not be sent.
 //!
-//! The client filters again, so doubtful batches are sent: those that are corrupt, too large or
-//! partly outside the requested offsets, and transaction markers.
+//! The client applies the filter again, so the broker sends every batch that it cannot rule out.
+//! That includes batches that are corrupt, too large or partly outside the requested offsets, and
+//! transaction markers.
 
 use std::ops::Range;
 
@@ -31,8 +33,9 @@ pub struct BatchFilter {
 }
 
 impl BatchFilter {
-    /// The size in bytes of the largest record batch that the fetch filter scans, whether measured
-    /// as stored or decompressed. The limit is twice the size of the batches that producers create.
+    /// The size limit, in bytes, of a record batch that a broker scans for a fetch filter. It
+    /// applies to both the stored and the decompressed size. It is twice the usual maximum size of
+    /// a producer's batch.
     pub const BATCH_BYTES_MAX: usize = 2 << 20;
 
     /// Compiles a filter from regular expressions and conditions. Returns `None` if any is invalid

@@ -89,7 +89,7 @@ enum Part {
     Partition,
     Offset,
     Timestamp,
-    /// The combined size of key and value in bytes.
+    /// The combined size of the record's key and value, in bytes.
     Size,
     Header(String),
     /// A JSON field of the key or the value.

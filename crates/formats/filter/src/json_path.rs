@@ -117,8 +117,9 @@ fn shown(step: &Segment) -> String {
     }
 }
 
-/// Returns each field name that the leading segments of a dotted JSON path could spell (`a`, `a.b`,
-/// and so on), together with the segments that remain after that name.
+/// Returns the ways to read the start of the JSON path `steps` as one field name, because names may
+/// contain dots. For `a.b.c` the names are `a`, `a.b` and `a.b.c`. Each name comes with the rest of
+/// the path.
 fn members(steps: &[Segment]) -> impl Iterator<Item = (String, &[Segment])> {
     let mut name = String::new();
     let fields = steps.iter().enumerate().map_while(|(at, step)| match step {

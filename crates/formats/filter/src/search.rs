@@ -29,7 +29,7 @@ pub struct Search {
 /// batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchScan {
-    /// The number of bytes scanned.
+    /// The number of the record batch's bytes that the search scanned.
     pub bytes: usize,
     /// Whether the batch may contain a record that matches the search.
     pub may_have: bool,

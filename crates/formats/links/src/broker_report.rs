@@ -1,5 +1,6 @@
-//! One broker's report on a link: lines of text that DescribeConfigs returns when it is asked for
-//! `keld.link.<name>.status` alone.
+//! The text format of one broker's status report on a cluster link. DescribeConfigs returns the
+//! report when the request names only the pseudo config `keld.link.<name>.status`. Each line starts
+//! with its type, followed by these fields:
 //!
 //! ```text
 //! link       state  cluster-id  groups-age  problem  topics-age
@@ -122,8 +123,9 @@ pub struct TopicProblem {
 /// The kind of a [`TopicProblem`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProblemKind {
-    /// A writable local topic already has the mirror's name, as after a promotion. A failback can
-    /// turn that topic into a mirror.
+    /// The cluster link cannot create the mirror topic, because a writable local topic already has
+    /// its name. This is the case after a promotion. A failback can turn the local topic into a
+    /// mirror.
     Taken,
     /// The cluster link deliberately does not mirror the topic.
     Skipped,
@@ -148,8 +150,8 @@ impl ProblemKind {
 pub struct GroupProblem {
     /// A message for the operator, with the cause of the problem and the next step.
     pub message: String,
-    /// The mirror topics on which the group's offsets are affected. Empty if any mirror topic may
-    /// be affected.
+    /// The mirror topics for which the group's committed offsets could not be synced. Empty if any
+    /// mirror topic may be affected.
     pub topics: BTreeSet<String>,
 }
 
@@ -189,7 +191,7 @@ pub enum Report {
         /// The mirror topic's partition count.
         partitions: i32,
     },
-    /// A topic that is not mirrored, or not completely.
+    /// A source topic that the cluster link does not mirror, or mirrors only in part.
     Topic {
         /// The topic's name in this cluster.
         name: String,

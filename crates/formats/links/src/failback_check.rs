@@ -1,8 +1,10 @@
-//! Decides whether a local topic may fail back to a link's source.
+//! Decides whether a writable topic may fail back, that is, become a mirror of the topic with the
+//! same name in a cluster link's source cluster.
 //!
-//! Truncation by leader epoch is correct only if both logs have one history, but unrelated topics
-//! start in the same epochs. So each partition leader compares records with the source first. It
-//! returns one line per partition when DescribeConfigs asks for [`history_option`] alone:
+//! A failback truncates the local log by leader epoch. That is correct only if the two logs share
+//! their history. Epochs alone cannot show this, because unrelated topics start in the same epochs.
+//! So each partition leader compares records with the source first. The broker returns one line per
+//! partition when DescribeConfigs asks for [`history_option`] alone:
 //!
 //! ```text
 //! index  verdict  reason
@@ -24,8 +26,8 @@ pub fn history_option(link: &str, topic: &str) -> String {
 pub enum History {
     /// The local and the source partition have the same record at the same offset and leader epoch.
     Shared,
-    /// The local partition may mirror the source partition although they have no record that can be
-    /// compared: the local log is empty, or one of the two partitions was a mirror before.
+    /// Failback is allowed although the local partition and its source have no record that can be
+    /// compared. Either the local log is empty, or one of the two partitions was a mirror before.
     Compatible,
     /// The local and the source partition have no record that can be compared, and neither was ever
     /// a mirror.
@@ -65,9 +67,9 @@ impl History {
         Some((index, verdict))
     }
 
-    /// Combines the per-partition results of comparing a topic with its source topic into one
-    /// result. `partitions` is the partition count. The first result in this order that any
-    /// partition has wins: `Conflict`, `Unknown`, `Shared`, `Disjoint`, `Compatible`.
+    /// Combines the failback check's per-partition results, `verdicts`, into one result for a topic
+    /// with `partitions` partitions. Results take precedence in this order: `Conflict`, `Unknown`,
+    /// `Shared`, `Disjoint`, `Compatible`.
     pub fn of_topic(partitions: i32, verdicts: &BTreeMap<i32, Self>) -> Self {
         let unreported = Self::Unknown("its leader in this cluster does not respond".to_owned());
         let rank = |verdict: &Self| match verdict {

@@ -1,4 +1,4 @@
-//! Decides whether the source cluster confirms a partition's leader.
+//! Checks that the source broker from which a cluster link fetches a partition is still its leader.
 //!
 //! A leader that is cut off from its controller keeps serving fetches after it has been replaced,
 //! and looks exactly like an idle leader. Its end offset therefore counts only when the other
@@ -63,12 +63,14 @@ pub struct SourceLeader {
 /// partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unconfirmed {
-    /// A broker that is listed as alive did not answer.
+    /// This broker of the source cluster is listed as alive, but did not answer the cluster link's
+    /// Metadata request.
     NoAnswer(BrokerId),
-    /// This broker of the source cluster does not know the mirrored topic, or has a different topic
-    /// of the same name.
+    /// The broker with this ID in the source cluster does not know the mirrored topic, or has a
+    /// different topic of the same name.
     OtherTopic(BrokerId),
-    /// This source broker reports a different leader epoch for the partition.
+    /// The source cluster's broker with this ID reports a different leader epoch for the partition
+    /// than the one that the mirror is fetching from.
     OtherEpoch(BrokerId),
     /// The source topic has more partitions than the mirror topic. Holds the source's partition
     /// count.
@@ -103,7 +105,8 @@ impl fmt::Display for Unconfirmed {
     }
 }
 
-/// The Metadata responses of all source cluster brokers that answered one round of requests.
+/// The Metadata responses that a cluster link received when it sent a Metadata request to every
+/// broker of its source cluster.
 #[derive(Clone, Debug)]
 pub struct SourceViews {
     views: BTreeMap<BrokerId, BrokerView>,
@@ -121,10 +124,10 @@ impl SourceViews {
         Self { views, silent }
     }
 
-    /// Uses the source brokers' Metadata responses to confirm that `leader` still led the source
-    /// partition when the requests were sent, so that no newer leader had acknowledged a record.
-    /// Also checks that the source topic has no more than `partitions` partitions, the mirror's
-    /// count.
+    /// Checks, using the source cluster's Metadata responses, that `leader` still led the source
+    /// partition when the requests were sent. If so, no newer leader can have acknowledged a record
+    /// by then. Also fails if the source topic has more partitions than the mirror topic, which has
+    /// `partitions`.
     pub fn confirm(&self, leader: &SourceLeader, partitions: usize) -> Result<(), Unconfirmed> {
         let own = self.views.get(&leader.broker).ok_or(Unconfirmed::NoAnswer(leader.broker))?;
         let led = check_view(leader.broker, own, leader, partitions)?;
@@ -148,8 +151,9 @@ impl SourceViews {
     }
 }
 
-/// Checks that one broker's Metadata response does not contradict `leader`. The response may lag:
-/// it may have an older leader epoch, or lack the partition.
+/// Checks that the Metadata response `view` of the source broker `id` does not contradict that
+/// `leader` leads the mirrored partition. A stale response is accepted: it may have an older leader
+/// epoch, or lack the partition.
 fn check_view<'a>(
     id: BrokerId,
     view: &'a BrokerView,
@@ -196,8 +200,8 @@ mod tests {
         }
     }
 
-    /// Checks whether broker 1 still leads in epoch 5. `views` holds the Metadata responses of
-    /// brokers 1, 2 and so on, in order.
+    /// Checks whether broker 1 of a source cluster is confirmed as the leader of `orders-0` in
+    /// leader epoch 5. `views` holds the Metadata responses of brokers 1, 2 and so on, in order.
     fn confirm(views: &[&BrokerView]) -> Result<(), Unconfirmed> {
         let leader = SourceLeader {
             topic: TopicName::new("orders"),

@@ -5,36 +5,36 @@
 //! reads the broker's reports.
 
 mod broker_report;
-mod epochs;
 mod failback_check;
 mod leader_confirmation;
 mod log_checksums;
 mod mirror_lag;
+mod mirror_leader_epochs;
 mod mirror_options;
 mod name_filter;
-mod origins;
 mod promotion;
 mod query;
+mod remote_segment_origins;
 mod status;
 mod topic_sync_plan;
 
 pub use broker_report::{
     GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, status_option,
 };
-pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
 pub use failback_check::{History, history_option};
 pub use leader_confirmation::{
     BrokerView, PartitionView, SourceLeader, SourceViews, TopicView, Unconfirmed,
 };
 pub use log_checksums::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
 pub use mirror_lag::{Confirmation, Progress};
+pub use mirror_leader_epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
 pub use mirror_options::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, MirrorOptions,
     is_cluster_internal, is_link_option, sets_mark, validate_marks,
 };
 pub use name_filter::NameFilter;
-pub use origins::{Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK};
 pub use promotion::{Blocker, Promotion};
 pub use query::{LinkQuery, LinkResponse};
+pub use remote_segment_origins::{Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK};
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
 pub use topic_sync_plan::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

@@ -68,10 +68,10 @@ pub struct DigestedBatch {
 /// The checksums of a partition's log, one per fixed-length range of offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Digest {
-    /// The checksum of each offset range, keyed by the range's first offset divided by the range
-    /// length.
+    /// The checksum of each fixed-length range of the log's offsets. The key is the range's number:
+    /// its first offset divided by the range length.
     pub stretches: BTreeMap<i64, RangeChecksum>,
-    /// The first offset that the checksums do not cover.
+    /// The offset up to which the partition's log has been checksummed, exclusive.
     pub next: Offset,
     /// The reason why the log cannot be read past the checksummed offsets. `None` if no read
     /// failed.
@@ -137,9 +137,9 @@ impl Digest {
         stretches.chain([next]).chain(damage).collect()
     }
 
-    /// Adds the log checksums in a broker's response `lines` to this set. The query must have
-    /// started at offset [`Self::next`]. Returns `false` if the response has no checksums, because
-    /// the broker lacks the log or is not a Keld broker.
+    /// Merges a broker's response `lines` to a log checksum query into these checksums. The query
+    /// must have started at offset [`Self::next`]. Returns `false` if the response has no
+    /// checksums, because the broker lacks the log or is not a Keld broker.
     pub fn take(&mut self, lines: &[String]) -> bool {
         let mut is_answered = false;
         for line in lines {

@@ -1,31 +1,33 @@
 //! Tracks how far one mirror partition is behind its source.
 //!
-//! The lag in time is a guarantee: every record that the source acknowledged before that time is
-//! committed here. It rests only on [`Confirmation`]s, never on fetch responses, because a replaced
+//! A lag of some duration is a guarantee: every record that the source acknowledged longer ago than
+//! that is committed in the mirror. The lag is computed only from end offsets that the other source
+//! brokers have vouched for ([`Confirmation`]s). Fetch responses are not enough, because a replaced
 //! leader also answers fetches. All times come from the broker's monotonic clock.
 
 use keld_types::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The maximum number of confirmed source end offsets that a lagging mirror partition remembers in
-/// order to compute its lag in time. Beyond this number, every second offset is dropped, which only
-/// makes the reported lag coarser.
+/// The maximum number of samples of the source's log end offset that a lagging mirror partition
+/// keeps in order to compute its lag in time. Beyond this number, every second sample is dropped,
+/// which only makes the reported lag coarser.
 const PENDING_MAX: usize = 32;
 
-/// The log end offset of a mirrored partition in the source cluster, at a time when the other
-/// source brokers confirmed that the reporting broker was still the leader.
+/// A source partition's log end offset as its leader reported it to a cluster link. The other
+/// source brokers have confirmed that this leader had not been replaced at that time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Confirmation {
-    /// When the requests to confirm the source's log end offset were sent. Every record that the
-    /// source acknowledged before this time is below that offset.
+    /// The time at which the source cluster's brokers were asked to confirm the partition's leader
+    /// and log end offset. Every record that the source acknowledged before this time is below that
+    /// offset.
     pub at: Duration,
-    /// When the confirmed log end offset stops counting as current, because the next confirmation
-    /// is overdue.
+    /// The time after which this reading of the source partition's log end offset is too old to be
+    /// used, because the next reading is overdue.
     pub expires: Duration,
     /// The leader epoch of the source partition's confirmed leader.
     pub epoch: LeaderEpoch,
-    /// The leader's log end offset.
+    /// The source partition leader's log end offset.
     pub end: Offset,
 }
 
@@ -35,21 +37,20 @@ pub struct Progress {
     /// The source partition's high watermark, from the last fetch response that the mirror
     /// received.
     fetched_end: Option<Offset>,
-    /// The source's leader epoch in which the mirror's last fetch found no log divergence. `None`
-    /// after a failed fetch.
+    /// The source partition's leader epoch at the mirror's last fetch, if that fetch succeeded and
+    /// found that the two logs do not diverge. Otherwise `None`.
     matched_epoch: Option<LeaderEpoch>,
     /// When the source cluster last answered the mirror's fetch. Before the first response, the
     /// time when progress tracking began.
     answered: Duration,
-    /// The source leader's log end offset as the other source brokers last confirmed it. `None` if
-    /// the last attempt failed.
+    /// The source partition's log end offset, from the last check in which the other source brokers
+    /// agreed that its leader still leads. `None` if the last check failed.
     latest: Option<Confirmation>,
-    /// The confirmed source end offsets that the mirror's high watermark has not reached yet,
-    /// oldest first.
+    /// Timestamped readings of the source partition's log end offset that the mirror's high
+    /// watermark has not reached yet, oldest first.
     pending: VecDeque<Confirmation>,
-    /// A time such that the mirror has every record that the source acknowledged before it. It is
-    /// the confirmation time of the newest source end offset that the mirror's high watermark has
-    /// reached.
+    /// The time up to which the mirror partition is complete: it has every record that the source
+    /// cluster acknowledged before this time.
     complete: Option<Duration>,
 }
 
@@ -67,7 +68,8 @@ impl Progress {
         }
     }
 
-    /// Records a fetch response from the leader of `epoch` that reported no divergence.
+    /// Records a successful fetch by the mirror from the source partition's leader, which found
+    /// that the two logs do not diverge. `epoch` and `high_watermark` are the source leader's.
     pub fn fetched(&mut self, now: Duration, epoch: LeaderEpoch, high_watermark: Offset) {
         self.answered = now;
         self.matched_epoch = Some(epoch);
@@ -97,7 +99,8 @@ impl Progress {
         self.pending.push_back(new);
     }
 
-    /// Records the mirror's own high watermark.
+    /// Updates the mirror partition's lag in time, given the partition's current `high_watermark`
+    /// in this cluster.
     pub fn committed(&mut self, high_watermark: Offset) {
         while let Some(next) = self.pending.front()
             && Some(next.epoch) == self.matched_epoch

@@ -3,8 +3,8 @@
 //! They are stored in the metadata log, where Apache Kafka replays and ignores them. A topic that is
 //! no mirror has none of them.
 
-use crate::epochs::MIRROR_EPOCH_MAX;
-use crate::origins::{Origins, REMOTE_ORIGIN, RESTORE_LINK};
+use crate::mirror_leader_epochs::MIRROR_EPOCH_MAX;
+use crate::remote_segment_origins::{Origins, REMOTE_ORIGIN, RESTORE_LINK};
 use keld_types::{LeaderEpoch, TopicId, TopicName, Uuid};
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 pub const MIRROR_LINK: &str = "keld.mirror.link";
 /// The topic option that holds the ID of a mirror's source topic.
 pub const MIRROR_SOURCE_ID: &str = "keld.mirror.source.id";
-/// The topic option that holds the lowest leader epoch in which this cluster leads a mirror topic.
+/// The topic option that sets the minimum leader epoch of a mirror topic's partitions. It keeps
+/// their epochs above those of the source topic.
 pub const MIRROR_EPOCH: &str = "keld.mirror.epoch";
 /// The topic options that mark a topic as a mirror. A failover removes them.
 pub const MIRROR_OPTIONS: [&str; 3] = [MIRROR_LINK, MIRROR_SOURCE_ID, MIRROR_EPOCH];
@@ -25,8 +26,8 @@ pub struct MirrorOptions {
     pub link: Option<String>,
     /// The id that the source topic had when mirroring began.
     pub source_id: Option<TopicId>,
-    /// The lowest leader epoch in which this cluster leads the mirror topic. All batches copied
-    /// from the source cluster have lower epochs.
+    /// The minimum leader epoch of the mirror topic's partitions in this cluster. All batches
+    /// copied from the source cluster have lower epochs.
     pub epoch_min: LeaderEpoch,
 }
 

@@ -1,9 +1,9 @@
-//! Decides when `keld link promote` may make mirrors writable.
+//! Decides when `keld link promote` may make mirror topics writable without losing data.
 //!
-//! The caller polls the [`LinkStatus`] and passes each one to [`Promotion::observe`]. A promotion
-//! needs, in this order and with the source's end offsets unchanged throughout:
+//! The caller polls the [`LinkStatus`] and passes each one to [`Promotion::observe`]. The source
+//! cluster's end offsets must stay unchanged while these conditions are met, in order:
 //!
-//! 1. Every partition is committed here up to the source's confirmed end offset, and has no open
+//! 1. Every mirror partition is committed up to the source's confirmed end offset, and has no open
 //!    transaction.
 //! 2. Topics, their settings and group offsets were synced after that, without a problem.
 //! 3. The source confirmed every end offset again after that.
@@ -51,8 +51,8 @@ pub enum Blocker {
         /// The reason why the group's offsets cannot be synced from the source cluster.
         problem: String,
     },
-    /// The source cluster has not confirmed its end offsets again since topics and group offsets
-    /// were last synced.
+    /// The promotion is waiting for a last check that the source cluster's log end offsets have not
+    /// moved since topics and group offsets were synced.
     FinalConfirmation,
 }
 
@@ -91,14 +91,14 @@ impl fmt::Display for Blocker {
 pub struct Promotion {
     /// The mirror topics to make writable. Empty means all mirror topics of the cluster link.
     named: BTreeSet<String>,
-    /// The source cluster's end offsets in the previously observed link status, by topic and
-    /// partition index.
+    /// The source cluster's log end offsets at the previous poll of the cluster link's status, by
+    /// topic and partition index.
     ends: BTreeMap<(String, i32), Option<i64>>,
-    /// The time since which every mirror partition has had all records up to the source's unchanged
-    /// end offsets.
+    /// The time since which every mirror partition has been fully caught up while the source
+    /// cluster's log end offsets have not changed.
     complete_since: Option<Duration>,
-    /// When `keld link promote` first saw that topics and group offsets had been synced from the
-    /// source cluster after the mirror topics had caught up.
+    /// When `keld link promote` first saw the cluster link finish a sync of topics and group
+    /// offsets that began after the mirror topics had caught up.
     synced_since: Option<Duration>,
 }
 
@@ -230,8 +230,8 @@ mod tests {
     use crate::broker_report::{Report, TopicProblem};
     use crate::status::tests::{complete, link, merged};
 
-    /// Feeds `statuses` to a promotion one second apart, and returns the conditions that block the
-    /// promotion after each status, as text.
+    /// Simulates `keld link promote` for the topics `named`, which sees the link `statuses` one
+    /// second apart. Returns, for each status, the conditions that block the promotion as text.
     fn observe(named: &[&str], statuses: &[LinkStatus]) -> Vec<String> {
         let mut promotion = Promotion::new(named.iter().map(|name| (*name).to_owned()).collect());
         let each = (100..).zip(statuses).map(|(second, status)| {

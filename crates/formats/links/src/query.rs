@@ -24,7 +24,7 @@ pub enum LinkQuery {
     History {
         /// The link name.
         link: String,
-        /// The local topic.
+        /// The topic in this cluster to compare with the source cluster's topic.
         topic: TopicName,
     },
     /// Asks for the log checksums of the broker's replica of a partition.

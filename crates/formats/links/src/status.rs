@@ -98,11 +98,13 @@ pub struct LinkStatus {
     /// How long ago the cluster link last completely synced topics and their settings from the
     /// source cluster.
     pub topics_age: Option<Duration>,
-    /// Topics that are not mirrored, or not completely.
+    /// The source topics that the cluster link does not mirror, or mirrors only in part, with the
+    /// reason.
     pub topic_problems: BTreeMap<String, TopicProblem>,
     /// Every partition of every mirror, by topic and index.
     pub mirrors: BTreeMap<String, BTreeMap<i32, PartitionReport>>,
-    /// Topics that were promoted or failed over.
+    /// The former mirror topics that have become writable by a promotion or failover, with the
+    /// timing of each.
     pub failovers: BTreeMap<String, FailoverTimes>,
 }
 

@@ -1,7 +1,7 @@
 //! Plans a link's topic sync: which mirrors to create or grow, and which cannot be mirrored.
 
 use crate::broker_report::{ProblemKind, TopicProblem};
-use crate::epochs::epoch_above;
+use crate::mirror_leader_epochs::epoch_above;
 use crate::name_filter::NameFilter;
 use keld_types::{LeaderEpoch, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -19,8 +19,8 @@ pub struct SourceTopic {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// A topic in this cluster that is either a mirror of the cluster link, or occupies a name that one
-/// of the link's mirrors would need.
+/// A topic in this cluster that matters to a cluster link. It is either one of the link's mirror
+/// topics, or another topic whose name the link needs for a mirror.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LocalTopic {
     /// The name of the cluster link that mirrors into the topic. `None` for a writable topic.
@@ -29,8 +29,8 @@ pub struct LocalTopic {
     pub source_id: Option<TopicId>,
     /// The local topic's partition count.
     pub partitions: usize,
-    /// The lowest leader epoch in which this cluster leads the mirror topic (the topic option
-    /// `keld.mirror.epoch`).
+    /// The topic option `keld.mirror.epoch`: the minimum leader epoch of the mirror topic's
+    /// partitions in this cluster.
     pub epoch_min: LeaderEpoch,
     /// The highest leader epoch among the local topic's partitions.
     pub leader_epoch: LeaderEpoch,
@@ -45,7 +45,8 @@ pub struct MirrorSelection<'a> {
     pub cluster: &'a str,
     /// The source topics to mirror.
     pub topics: &'a NameFilter,
-    /// The prefix of the mirrors' names.
+    /// The prefix that the cluster link adds to a source topic's name to form the mirror topic's
+    /// name.
     pub prefix: &'a str,
 }
 
@@ -54,7 +55,7 @@ pub struct MirrorSelection<'a> {
 pub enum Step {
     /// Create the mirror topic for a source topic.
     Create {
-        /// The source topic.
+        /// The source cluster's topic that the new mirror topic replicates.
         source: SourceTopic,
         /// The lowest leader epoch of the new mirror topic (the topic option `keld.mirror.epoch`).
         epoch: LeaderEpoch,
@@ -64,9 +65,10 @@ pub enum Step {
         /// The new partition count.
         partitions: usize,
     },
-    /// Store the source topic's ID on the mirror topic and raise the mirror's leader epochs. This
-    /// is needed after a failback, or when the source's leader epochs have caught up with the
-    /// mirror's.
+    /// Store the source topic's ID on the mirror topic, and raise the mirror's leader epochs above
+    /// the source's. The mirror's epochs must stay higher, so that writes after a failover can be
+    /// told from mirrored ones. This is needed after a failback, or when the source's epochs have
+    /// caught up.
     Raise {
         /// The source topic's id.
         id: TopicId,
@@ -83,11 +85,11 @@ pub enum SkipReason {
     /// A mirror topic of another cluster link already has the name that the mirror would need.
     /// Holds that link's name.
     OtherLink(String),
-    /// The source topic was deleted and recreated.
+    /// The source topic was deleted and recreated after the cluster link began to mirror it.
     Recreated,
     /// The mirrored topic no longer exists in the source cluster's topic list.
     Gone,
-    /// The local topic has more partitions than the source topic.
+    /// The mirror topic has more partitions than its source topic.
     Larger,
     /// The source topic's name, with the cluster link's prefix added, is not a valid topic name.
     InvalidName,
@@ -128,9 +130,10 @@ impl From<&SkipReason> for TopicProblem {
 /// [`plan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
-    /// The changes to make, by mirror name.
+    /// The change that the cluster link must make to each mirror topic, by the mirror topic's name.
     pub steps: BTreeMap<TopicName, Step>,
-    /// The topics that cannot be mirrored, by mirror name.
+    /// The source topics that cannot be mirrored, with the reason. The key is the name that the
+    /// mirror topic would have.
     pub troubles: BTreeMap<TopicName, SkipReason>,
 }
 

@@ -45,7 +45,7 @@ pub enum ReplayError {
     UnknownBroker {
         /// The broker ID.
         broker: i32,
-        /// The broker epoch in the record.
+        /// The broker epoch in the metadata record.
         epoch: i64,
     },
     /// The record sets a `metadata.version` level unknown to this release.

@@ -199,13 +199,14 @@ impl Compression {
     }
 }
 
-/// A compression block of a payload, for [`Compression::decompress_pieces_over`].
+/// One block of a record batch's compressed data, and whether
+/// [`Compression::decompress_pieces_over`] should decompress it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Piece {
     /// The position in the decompressed payload at which this compression block ends. The block
     /// starts where the previous block ends.
     pub end: usize,
-    /// Whether to decompress the block.
+    /// Whether to decompress this block of the batch's compressed data. If not, it is skipped.
     pub is_wanted: bool,
 }
 

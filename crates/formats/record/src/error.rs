@@ -55,7 +55,7 @@ pub enum BatchError {
     /// The CRC stored in the batch header does not match the batch's bytes.
     #[error("Record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     Crc {
-        /// The checksum in the header.
+        /// The CRC stored in the record batch's header.
         stored: u32,
         /// The CRC computed from the batch's bytes.
         computed: u32,

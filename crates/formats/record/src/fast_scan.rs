@@ -58,8 +58,8 @@ impl Word {
         self.end += count as usize;
     }
 
-    /// Decodes a varint of one or two bytes from the 64-bit word. The caller must not consume more
-    /// than the word's eight bytes in total.
+    /// Decodes the next varint, of one or two bytes, from the eight record bytes that are loaded in
+    /// this integer. The caller must not consume more than those eight bytes in total.
     #[inline(always)]
     fn varint(&mut self) -> Option<i32> {
         let bits = self.bits;

@@ -106,9 +106,10 @@ pub struct Validated {
     pub payload: Bytes,
     /// Offset of the first record with the largest timestamp, counted from the base offset.
     pub max_timestamp_offset_delta: i32,
-    /// Whether the records were re-encoded.
+    /// Whether validation re-encoded the batch's records, to change their codec or make their
+    /// offsets consecutive.
     pub rewritten: bool,
-    /// Bytes of the records when not compressed.
+    /// The size in bytes of the batch's records when they are not compressed.
     pub uncompressed_bytes: u64,
 }
 
@@ -160,7 +161,7 @@ pub enum ValidateError {
     Corrupt {
         /// The parse or checksum error.
         error: BatchError,
-        /// The partition.
+        /// The partition for which the rejected batch was produced.
         partition: TopicPartition,
     },
     /// The batch as a whole, rather than one of its records, is invalid. The client receives
@@ -498,7 +499,8 @@ impl RecordRules {
     }
 }
 
-/// Returns Kafka's error message if the record is invalid, and whether the timestamp is the cause.
+/// Returns Kafka's error message if the record is invalid. The `bool` is `true` if the record's
+/// timestamp is the cause.
 #[cold]
 fn record_error(
     header: &BatchHeader,

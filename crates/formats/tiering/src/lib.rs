@@ -3,20 +3,18 @@
 //!
 //! The crate is sans-IO. `docs/design/tiered-storage.md` states the invariants T1 to T8.
 
-mod cluster_marker;
 mod codec;
 mod error;
 mod manifest;
-mod planner;
 mod record;
 mod segment;
 mod segment_index;
 mod state;
+mod store_ownership_marker;
+mod upload_and_retention;
 
-pub use cluster_marker::{ClusterMarker, MARKER_KEY};
 pub use error::FormatError;
 pub use manifest::{Chunk, IndexKind, Manifest, SegmentIndexes};
-pub use planner::{LocalSegment, Planner, Policy, Replica, Usage};
 pub use record::{
     METADATA_TOPIC, MetadataRecord, PartitionDeleteState, SegmentUpdate, adoption_records,
     metadata_partition,
@@ -24,6 +22,8 @@ pub use record::{
 pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, parse_directory};
 pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};
 pub use state::{MetadataState, PartitionEntry};
+pub use store_ownership_marker::{ClusterMarker, MARKER_KEY};
+pub use upload_and_retention::{LocalSegment, Planner, Policy, Replica, Usage};
 
 #[cfg(test)]
 mod tests;

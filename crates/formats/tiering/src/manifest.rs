@@ -29,9 +29,9 @@ const CHUNK_LIST_BYTES_MAX: u64 = 10 << 20;
 /// One of the files in a segment's `.indexes` object.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IndexKind {
-    /// The offset index.
+    /// A remote segment's offset index file.
     Offset,
-    /// The time index.
+    /// A remote segment's time index file.
     Time,
     /// The producer snapshot at the segment's end.
     ProducerSnapshot,
@@ -44,9 +44,9 @@ pub enum IndexKind {
 /// The files in a segment's `.indexes` object, each in Kafka's format.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SegmentIndexes {
-    /// The offset index.
+    /// The contents of the segment's offset index file.
     pub offset: Bytes,
-    /// The time index.
+    /// The contents of the segment's time index file.
     pub time: Bytes,
     /// The producer snapshot at the segment's end.
     pub producer_snapshot: Bytes,

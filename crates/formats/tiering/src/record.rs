@@ -42,7 +42,7 @@ pub enum MetadataRecord {
         partition: RemotePartition,
         /// The broker that wrote the record.
         broker: BrokerId,
-        /// The time of the record.
+        /// The time at which the partition's deletion state changed, in Unix milliseconds.
         event_timestamp_ms: i64,
         /// The progress of deleting the partition's remote segments.
         state: PartitionDeleteState,
@@ -54,9 +54,9 @@ pub enum MetadataRecord {
 pub struct SegmentUpdate {
     /// The segment's ID.
     pub id: Uuid,
-    /// The broker that made the change.
+    /// The broker that changed the remote segment's state.
     pub broker: BrokerId,
-    /// The time of the change.
+    /// The time at which the remote segment's state changed, in Unix milliseconds.
     pub event_timestamp_ms: i64,
     /// The segment's custom metadata. Kafka replaces it with every update.
     pub custom_metadata: Option<Box<[u8]>>,
@@ -224,8 +224,8 @@ pub(crate) fn read_partition(reader: &mut Reader<'_>) -> Result<RemotePartition,
     Ok(RemotePartition { topic, id: TopicIdPartition { topic_id, partition } })
 }
 
-/// Writes the segment's UUID and the tagged fields, which end Kafka's `RemoteLogSegmentIdEntry`.
-/// The caller has already written the partition, with which that struct begins.
+/// Writes the second part of Kafka's `RemoteLogSegmentIdEntry` struct: the segment's UUID and an
+/// empty list of tagged fields. The caller has already written the first part, the partition.
 fn put_segment_id(out: &mut Vec<u8>, id: Uuid) {
     out.put_slice(id.as_bytes());
     put_tagged_field(out, None);

@@ -7,8 +7,9 @@ use crate::codec::{Reader, put_nullable_bytes, put_tagged_field, put_varint};
 /// The tag of `object_key` in the custom metadata of Aiven's plugin.
 const OBJECT_KEY_TAG: usize = 2;
 
-/// The tag of an empty field that Keld adds to a segment's custom metadata. It marks a segment that
-/// a restore borrowed from a lost cluster, whose objects outlive the restored topic.
+/// The number of an empty tagged field that Keld adds to a remote segment's custom metadata. It
+/// flags a segment that a restore reused from another cluster, so that its objects are not deleted
+/// with the restored topic.
 const BORROWED_TAG: usize = 100;
 
 /// The length of a UUID in base64.
@@ -54,7 +55,7 @@ pub enum SegmentState {
 /// One of the three objects that the object store holds for each remote segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ObjectKind {
-    /// The record batches.
+    /// The `.log` object, which holds the segment's record batches.
     Log,
     /// The `.indexes` object: the segment's index files, concatenated.
     Indexes,
@@ -113,9 +114,9 @@ impl RemoteSegment {
         Self { custom_metadata: Some(custom.into()), ..self.clone() }
     }
 
-    /// Like [`Self::adopted_from`], but for a restore of a segment that a lost cluster uploaded.
-    /// The result is marked as borrowed: its objects outlive the restored topic, so that the
-    /// restore can be repeated.
+    /// Like [`Self::adopted_from`], but for restoring a segment that another, lost cluster
+    /// uploaded. The returned segment is flagged so that its objects are not deleted with the
+    /// restored topic. The restore can therefore be repeated.
     pub fn borrowed_from(&self, owner: &RemotePartition) -> Self {
         let (mut key, mut custom) = (Vec::new(), Vec::new());
         put_nullable_bytes(&mut key, Some(self.key_stem(owner).as_bytes()));
@@ -129,8 +130,8 @@ impl RemoteSegment {
         Self { custom_metadata: Some(custom.into()), ..self.clone() }
     }
 
-    /// Whether a restore borrowed the segment from a lost cluster ([`Self::borrowed_from`]), so
-    /// that its objects outlive this topic.
+    /// Whether this segment's objects were uploaded by another cluster and reused by a restore
+    /// ([`Self::borrowed_from`]). Such objects are not deleted with the restored topic.
     pub fn is_borrowed(&self) -> bool {
         let custom = self.custom_metadata.as_deref();
         custom.is_some_and(|it| matches!(Reader(it).tagged_field(BORROWED_TAG), Ok(Some(_))))
@@ -156,9 +157,10 @@ impl RemoteSegment {
         format!("{directory}/{}", self.file_stem())
     }
 
-    /// Returns the directory part of `object_key` in the segment's custom metadata. The key is
-    /// ignored unless it is this segment's own file name inside a partition directory, so that a
-    /// metadata record cannot point at arbitrary objects.
+    /// Returns the object store directory that the segment's custom metadata (`object_key`) names
+    /// as the location of its objects. The key must be this segment's own file name inside a
+    /// partition directory. Any other key is ignored, so that a metadata record cannot point at
+    /// arbitrary objects.
     fn named_directory(&self) -> Option<&str> {
         let field =
             Reader(self.custom_metadata.as_deref()?).tagged_field(OBJECT_KEY_TAG).ok()??;

@@ -23,10 +23,10 @@ pub struct Lineage<'a> {
 /// The part of a fully uploaded segment whose leader epochs match a replica's epoch history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentSpan<'a> {
-    /// The segment.
+    /// The remote segment that this offset range is part of.
     pub segment: &'a RemoteSegment,
-    /// The exclusive end of the span: the segment's end, or the offset at which its leader epochs
-    /// stop matching the replica's.
+    /// The exclusive end offset of the usable part of the remote segment. It is the segment's end,
+    /// or the offset at which the segment's leader epochs stop matching the replica's.
     pub end: Offset,
 }
 
@@ -35,23 +35,24 @@ pub struct SegmentSpan<'a> {
 pub struct SegmentIndex {
     /// The partition's remote segments, sorted by start offset.
     entries: VecDeque<Entry>,
-    /// The offset up to which fully uploaded segments have been deleted or are being deleted,
-    /// exclusive.
+    /// The exclusive end offset of the remote segments that were fully uploaded and have since been
+    /// deleted, or are being deleted.
     pub(crate) deleted_end: Option<Offset>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Entry {
     segment: RemoteSegment,
-    /// An upper bound on the end offsets of this segment and all earlier ones in the index. A
-    /// backward search for an offset stops once this is below that offset.
+    /// An upper bound on the end offsets of this remote segment and of all segments before it in
+    /// the index. A backward search for an offset can stop when this bound is below the offset,
+    /// because no earlier segment can contain it.
     reach: Offset,
 }
 
 impl SegmentIndex {
-    /// Finds a fully uploaded segment that contains `offset` and matches the leader epoch history
-    /// `lineage` there. Of several, it prefers the newest epoch at `offset`, and then the one that
-    /// matches furthest.
+    /// Finds a fully uploaded segment that contains `offset` and has the same leader epoch there as
+    /// the replica's epoch history `lineage`. If several qualify, it prefers the newest epoch at
+    /// `offset`, and then the segment that agrees with `lineage` up to the highest offset.
     pub fn find(&self, offset: Offset, lineage: Lineage<'_>) -> Option<SegmentSpan<'_>> {
         self.containing(offset)
             .map(|segment| SegmentSpan { segment, end: lineage.shared_end(segment, offset) })
@@ -122,7 +123,8 @@ impl SegmentIndex {
         self.position(id).map(|position| &self.entries[position].segment)
     }
 
-    /// The segment with the start offset and ID of `other`, in any state.
+    /// Returns the segment in this index that has the same start offset and ID as `other`, whatever
+    /// its upload or deletion state.
     pub fn get_same(&self, other: &RemoteSegment) -> Option<&RemoteSegment> {
         let before = self.entries.range(..self.count_up_to(other.start_offset));
         let segments = before.rev().map(|entry| &entry.segment);
@@ -141,14 +143,15 @@ impl SegmentIndex {
         self.entries.is_empty()
     }
 
-    /// Returns an offset that the partition's remote log is known to have reached. It is the higher
-    /// of the newest segment's start offset and the end of the deleted segments.
+    /// Returns a lower bound on the offset up to which the partition has been uploaded to tiered
+    /// storage. It is the start offset of the newest remote segment, or the end offset of the
+    /// deleted remote segments if that is higher.
     pub fn highest_start_or_deletion(&self) -> Option<Offset> {
         self.entries.back().map(|entry| entry.segment.start_offset).max(self.deleted_end)
     }
 
-    /// Like [`Self::spans`], but pairs each span with the offset at which it starts. Offsets that
-    /// an earlier span covers are not counted again.
+    /// Like [`Self::spans`], iterates over the parts of remote segments that match the leader epoch
+    /// history `lineage`, but also yields each part's start offset. The parts do not overlap.
     pub(crate) fn spans_with_starts<'a>(
         &'a self,
         from: Offset,
@@ -252,9 +255,10 @@ impl SegmentIndex {
 }
 
 impl Lineage<'_> {
-    /// Compares the leader epochs of `segment` with this epoch history, starting at `offset`.
-    /// Returns the offset at which they first differ, or at which either ends. Below the history's
-    /// first epoch, any epoch that is not newer than that one matches.
+    /// Returns the offset up to which the remote `segment` has the same leader epochs as this
+    /// replica's epoch history, comparing from `offset` on. The result is at most the end of the
+    /// segment and of the log. For offsets below the history's first entry, that entry's epoch and
+    /// all older ones count as equal.
     fn shared_end(self, segment: &RemoteSegment, mut offset: Offset) -> Offset {
         let limit = segment.end_offset.next().min(self.log_end);
         while offset < limit {
@@ -273,9 +277,10 @@ impl Lineage<'_> {
         offset
     }
 
-    /// Returns the first offset range of `segment`, at or after `from`, whose leader epochs match
-    /// this epoch history. The range can begin after the segment's start, because the uploading
-    /// broker does not know the epochs below its log start offset.
+    /// Returns the first offset range of the remote `segment`, at or after `from`, in which it has
+    /// the same leader epochs as this replica's epoch history. The range can begin after the
+    /// segment's start, because the broker that uploaded the segment did not know the epochs below
+    /// its log start offset.
     fn shared_range(self, segment: &RemoteSegment, from: Offset) -> Option<(Offset, Offset)> {
         let from = from.max(segment.start_offset);
         let starts = self.epochs.iter().map(|(_, start)| *start);

@@ -24,9 +24,9 @@ const SNAPSHOT_VERSION: u8 = 1;
 /// The remote segments of all partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetadataState {
-    /// The ID of the metadata topic that the state comes from.
+    /// The topic ID of the `__remote_log_metadata` topic from which this state was built.
     pub topic_id: TopicId,
-    /// The next offset to apply, for each partition of the metadata topic that has been read.
+    /// The next offset to apply, for each partition of `__remote_log_metadata` that has been read.
     pub positions: BTreeMap<PartitionIndex, Offset>,
     partitions: BTreeMap<TopicIdPartition, PartitionEntry>,
 }
@@ -36,14 +36,15 @@ pub struct MetadataState {
 pub struct PartitionEntry {
     /// The partition that the remote segments belong to.
     pub partition: RemotePartition,
-    /// The partition's remote segments.
+    /// The index of the partition's segments in tiered storage.
     pub segments: SegmentIndex,
     /// When a broker first recorded that the topic is deleted.
     pub deleted_at_ms: Option<i64>,
 }
 
 impl MetadataState {
-    /// An empty state for the metadata topic `topic_id`.
+    /// Creates an empty remote segment state. `topic_id` is the ID of the `__remote_log_metadata`
+    /// topic.
     pub fn new(topic_id: TopicId) -> Self {
         Self { topic_id, ..Self::default() }
     }
@@ -92,8 +93,9 @@ impl MetadataState {
         }
     }
 
-    /// Whether a partition other than `owner` also uses the objects of `segment`, and has not begun
-    /// to delete its own entry for them.
+    /// Whether the remote `segment` of partition `owner` shares its objects with another partition,
+    /// as it can after an undelete or a restore. A partition that has begun to delete the segment
+    /// does not count.
     pub fn is_shared(&self, owner: TopicIdPartition, segment: &RemoteSegment) -> bool {
         let others = self.partitions().filter(|entry| entry.partition.id != owner);
         others
@@ -101,7 +103,7 @@ impl MetadataState {
             .any(|other| other.state <= SegmentState::CopyFinished)
     }
 
-    /// Encodes the state as a snapshot.
+    /// Encodes the remote segment metadata of all partitions as a snapshot.
     pub fn encode(&self) -> Vec<u8> {
         /// The encoded size in bytes of a segment with one leader epoch and no custom metadata,
         /// used to preallocate the snapshot.

@@ -23,8 +23,8 @@ impl Backoff {
         delay
     }
 
-    /// Returns the retry delay after a failure that was preceded by `earlier_failures` others. It
-    /// is for callers that count attempts themselves.
+    /// Returns the delay before the next retry, given the number of failures before the latest one.
+    /// It is for callers that count attempts themselves.
     pub fn delay_after(&self, earlier_failures: u32) -> Duration {
         self.initial.saturating_mul(2_u32.saturating_pow(earlier_failures)).min(self.max)
     }

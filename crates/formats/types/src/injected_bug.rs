@@ -48,8 +48,8 @@ pub enum InjectedBug {
     /// Injected bug: a cluster link trusts the end offset that the source cluster's leader reports,
     /// without asking the other source brokers.
     SourceLeaderTrusted,
-    /// Injected bug: a cluster link confirms a mirror's end offsets although the source topic has
-    /// more partitions than the mirror.
+    /// Injected bug: a cluster link reports a mirror topic's lag as known although partitions have
+    /// been added to the source topic that the mirror lacks.
     AddedPartitionsIgnored,
     /// Injected bug: a cluster link's status omits the partitions that no broker is fetching.
     UnfollowedPartitionsSkipped,
@@ -65,10 +65,11 @@ pub enum InjectedBug {
     DeletedBeforeLogStartMoved,
     /// Injected bug: a fetch reports a failure of the object store as `OFFSET_OUT_OF_RANGE`.
     StoreErrorIsOutOfRange,
-    /// Injected bug: appends are acknowledged before their journal record is synced to disk.
+    /// Injected bug: appends are acknowledged before the write-ahead journal that holds them is
+    /// synced to disk.
     JournalNotSynced,
-    /// Injected bug: a log is truncated without revoking its journal leases, so a replay can bring
-    /// back the removed records.
+    /// Injected bug: a log is truncated without invalidating its entries in the write-ahead
+    /// journal, so crash recovery can bring back the removed records.
     StaleJournalReplayed,
 }
 

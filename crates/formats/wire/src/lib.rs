@@ -8,10 +8,9 @@
 
 mod advertised_versions;
 mod api_key;
-mod applied_offset;
 mod audit_report;
-mod awaited_member;
 pub mod consumer_protocol;
+mod controller_metadata_offset;
 pub mod coordinator_records;
 mod decoder;
 mod encoded;
@@ -28,6 +27,7 @@ pub mod messages;
 pub mod metadata_records;
 mod principal_groups;
 pub mod quorum_records;
+mod rebalance_pending_member;
 mod records;
 mod request;
 mod response;

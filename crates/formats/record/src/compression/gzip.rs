@@ -24,7 +24,7 @@ const RATIO_MAX: usize = 1032;
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
 
 thread_local! {
-    /// This thread's idle decompressor, reused across batches.
+    /// This thread's idle gzip decompressor, reused across batches.
     static CACHED: Cell<Option<Decompressor>> = const { Cell::new(None) };
 }
 

@@ -24,7 +24,8 @@ const BLOCK_BYTES: usize = 64 << 10;
 const RATIO_MAX: usize = 255;
 
 thread_local! {
-    /// This thread's idle compressor: a 16 KiB table and a block buffer.
+    /// This thread's idle LZ4 compressor, reused across batches. It holds a 16 KiB hash table and a
+    /// block buffer.
     static CACHED: Cell<Option<Box<Compressor>>> = const { Cell::new(None) };
 }
 
@@ -165,7 +166,7 @@ impl Descriptor {
         Ok(data.len())
     }
 
-    /// The maximum decompressed size of a block of `length` bytes.
+    /// Returns the maximum decompressed size of an LZ4 block that has `length` bytes.
     fn room(&self, length: usize) -> usize {
         length.saturating_mul(RATIO_MAX).saturating_add(64).min(self.block_bytes_max)
     }

@@ -19,7 +19,7 @@ const ONE_PASS_BYTES_MAX: u64 = 1 << 20;
 const CACHED_BYTES_MAX: usize = 4 << 20;
 
 thread_local! {
-    /// This thread's idle decoder.
+    /// This thread's idle zstd decoder, reused across batches.
     static CACHED: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 

@@ -66,8 +66,9 @@ pub(super) fn bundle(root: Node<'_>) -> Result<Value, SchemaError> {
 #[derive(Default)]
 struct Bundler<'a> {
     nodes: Vec<(Node<'a>, DynamicScope<'a>)>,
-    /// The index in `nodes` of each subschema that has been added. The key is the memory addresses
-    /// of the schemas in its dynamic scope, followed by its own address.
+    /// Maps each JSON subschema that has already been copied into the merged schema document to its
+    /// index in `nodes`. The key is a list of memory addresses: those of the schemas in the
+    /// subschema's `$dynamicRef` scope, followed by its own.
     indexes: BTreeMap<Vec<usize>, usize>,
     subschemas: usize,
 }
@@ -190,9 +191,9 @@ impl<'a> Bundler<'a> {
         Ok(out.into())
     }
 
-    /// Resolves each reference keyword (such as `$ref`) of the JSON Schema `node`. Returns one
-    /// subschema per reference, which points to the target's copy in the merged, self-contained
-    /// document.
+    /// Resolves the `$ref`, `$dynamicRef` and `$recursiveRef` of the JSON Schema `node` while a
+    /// schema and its references are merged into one document. For each, returns a schema that
+    /// refers to the target's copy in the merged document.
     fn references(
         &mut self,
         node: Node<'a>,

@@ -52,15 +52,16 @@ type Key = (Vec<usize>, Vec<usize>);
 
 #[derive(Default)]
 struct Comparison {
-    /// The incompatibilities of each pair of old and new schemas compared so far. A pair still
-    /// being compared is assumed to be compatible, which ends recursion.
+    /// The incompatibilities of each pair of old and new schemas compared so far. A pair that is
+    /// still being compared counts as compatible, so that recursive schemas do not loop forever.
     known: BTreeMap<Key, Vec<Incompatibility>>,
-    /// The pairs of old and new subschemas found compatible so far, in order. A result may rest on
-    /// the assumption that an enclosing pair is compatible, and is discarded if that assumption
-    /// proves false.
+    /// The pairs of old and new subschemas found compatible so far, in the order found. In a
+    /// recursive schema, such a result may assume that an enclosing pair is compatible. If that
+    /// pair turns out to be incompatible, the results found since then are discarded.
     compatible: Vec<Key>,
-    /// The pairs of old and new subschemas whose compatibility result, cached or provisionally
-    /// assumed, was used while comparing another pair.
+    /// The pairs of old and new subschemas that the compatibility check reached a second time, and
+    /// for which it reused the cached result. For a pair that was still being compared, that result
+    /// was only an assumption.
     reused: BTreeSet<Key>,
     identical: IdenticalSchemas,
     validators: Validators,

@@ -1,7 +1,7 @@
-//! Bounds the nesting below `unevaluatedProperties` and `unevaluatedItems` in a bundle.
+//! Limits the nesting depth of a JSON Schema below `unevaluatedProperties` and `unevaluatedItems`.
 //!
-//! To compile these keywords, `jsonschema` follows references recursively, with about 5 KiB of stack
-//! per subschema. A chain of 150 references would overflow the stack and abort the process.
+//! To compile these keywords, `jsonschema` follows references recursively, with about 5 KiB of
+//! stack per subschema. A chain of 150 references would overflow the stack and abort the process.
 
 use crate::SchemaError;
 use serde_json::Value;
@@ -14,11 +14,13 @@ const DEPTH_MAX: usize = 128;
 /// The keywords whose subschemas apply to the same value as their parent.
 const IN_PLACE: [&str; 7] = ["allOf", "anyOf", "oneOf", "if", "then", "else", "dependentSchemas"];
 
-/// The way in which the `jsonschema` library reaches a subschema while it compiles a schema.
+/// The kind of keyword through which the `jsonschema` library reaches a subschema while it compiles
+/// a JSON Schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Edge {
-    /// The subschema is reached in ordinary compilation, where the `jsonschema` library itself
-    /// bounds the nesting of references.
+    /// The `jsonschema` library compiles the subschema normally, not while it collects the names
+    /// or items for `unevaluatedProperties` or `unevaluatedItems`. The library itself then limits
+    /// the nesting of references.
     Ordinary,
     /// The subschema is reached through a keyword in `IN_PLACE`, such as `allOf`, while the
     /// `jsonschema` library compiles `unevaluatedProperties` or `unevaluatedItems`.
@@ -42,9 +44,9 @@ pub(super) fn check_depth(nodes: &[Value]) -> Result<(), SchemaError> {
 
 struct Heights<'a> {
     nodes: &'a [Value],
-    /// The cached number of nesting levels below each JSON subschema, keyed by its memory address
-    /// and by how it was reached. An entry is 0 while the subschema is being measured, which ends
-    /// cycles.
+    /// A cache of how many levels of nesting lie below each JSON subschema. The key is the
+    /// subschema's memory address and the way in which it was reached, such as by `$ref`. An entry
+    /// is 0 while it is being computed, which stops reference cycles.
     known: BTreeMap<(usize, Edge), usize>,
 }
 

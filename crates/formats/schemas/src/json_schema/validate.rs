@@ -9,16 +9,17 @@ use jsonschema::{Draft, Keyword, PatternOptions, ValidationError, Validator};
 use serde_json::{Number, Value};
 use std::cell::Cell;
 
-/// A custom JSON Schema keyword that accepts any value until the validation exceeds its step or
-/// stack limit.
+/// The name of a custom JSON Schema keyword that Keld inserts into schemas to abort expensive
+/// validations. The keyword accepts every value until the validation exceeds its step or stack
+/// limit.
 pub(super) const BUDGET_KEYWORD: &str = "keld:budget";
 
 /// The maximum number of `$ref` references that one JSON Schema validation follows.
 const STEPS_MAX: usize = 1_000_000;
 
-/// The maximum number of references that a JSON Schema validation follows in two cases: while it
-/// collects errors, which takes memory, and within a compatibility check. It is lower than the
-/// general limit, `STEPS_MAX`.
+/// A lower limit than `STEPS_MAX` on the number of `$ref` references that a JSON Schema validation
+/// follows. It applies during compatibility checks, and when a validation collects errors, which
+/// takes memory.
 const QUICK_STEPS_MAX: usize = 20_000;
 
 /// The maximum stack space in bytes that one validation may use. Threads have at least 2 MiB.
@@ -132,7 +133,8 @@ fn describe(error: &ValidationError<'_>) -> String {
     error.masked_with(abbreviate(error.instance().to_string())).to_string()
 }
 
-/// Runs a validation. Returns `None` if it exceeded `steps` or the stack limit.
+/// Runs the JSON Schema validation `validate`. Returns `None` if it followed more than `steps`
+/// references or exceeded the stack limit.
 fn with_budget<T>(steps: usize, validate: impl FnOnce() -> T) -> Option<T> {
     BUDGET.set((steps, stack_address()));
     let result = validate();

@@ -51,7 +51,7 @@ static ALLOCATOR: Counting = Counting;
 /// Allocation statistics of a measured closure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Allocated {
-    /// Peak live bytes.
+    /// The highest number of bytes that were allocated at one time.
     pub(crate) peak: usize,
     /// The size of the largest single allocation, in bytes.
     pub(crate) largest: usize,

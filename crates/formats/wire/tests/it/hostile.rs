@@ -16,7 +16,7 @@ use crate::value::{Schema, Shape};
 
 const SHAPE: Shape = Shape { unknown_tags: true, elements_max: 2 };
 
-/// The number of rounds of random cases.
+/// The number of rounds of random test cases to run.
 fn rounds() -> u64 {
     let cases = std::env::var("KELD_FUZZ_CASES");
     cases.map_or(1, |cases| cases.parse::<u64>().expect("KELD_FUZZ_CASES").div_ceil(1_000).max(1))

@@ -4,13 +4,13 @@
 //! generator bug shows up as a difference.
 
 mod allocation;
-mod amplification;
 mod every;
 mod frames;
 mod generated_defaults;
 mod hostile;
 mod kafka_java;
 mod kafka_protocol_crate;
+mod memory_amplification;
 mod named_fields;
 mod recode;
 mod round_trip;

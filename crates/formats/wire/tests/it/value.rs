@@ -35,7 +35,7 @@ pub(crate) struct Struct {
 /// Options for generating random values.
 #[derive(Clone, Copy)]
 pub(crate) struct Shape {
-    /// Whether structs carry tagged fields that the schema does not know.
+    /// Whether the generated test structs get tagged fields that their schema does not define.
     pub(crate) unknown_tags: bool,
     /// Maximum number of array elements.
     pub(crate) elements_max: usize,

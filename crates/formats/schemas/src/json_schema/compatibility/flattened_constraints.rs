@@ -1,4 +1,5 @@
-//! A JSON Schema flattened into the conditions that a value must meet, and the types that they allow.
+//! Flattens a JSON Schema into a list of constraints that a value must all satisfy, and computes
+//! the JSON types that those constraints allow.
 
 use super::validators::Validators;
 use crate::json::Json;
@@ -29,8 +30,8 @@ const NOT_OWN: [&str; 13] = [
 /// A JSON Schema flattened into a list of constraints that a value must all satisfy.
 #[derive(Clone, Default)]
 pub(super) struct Conjunction<'a> {
-    /// The JSON subschemas whose direct keywords a value must satisfy. Their references and
-    /// combining keywords, such as `anyOf`, are tracked separately.
+    /// The JSON subschemas whose plain keywords, such as `type` or `minimum`, a value must satisfy.
+    /// Their `$ref` and combining keywords, such as `anyOf`, are tracked in other fields.
     pub(super) own: Vec<Node<'a>>,
     pub(super) is_false: bool,
     /// The alternatives of each `anyOf` and `oneOf` keyword that a value must satisfy, one list per
@@ -38,8 +39,8 @@ pub(super) struct Conjunction<'a> {
     pub(super) sums: Vec<Vec<Node<'a>>>,
     pub(super) nots: Vec<Node<'a>>,
     pub(super) conditions: Vec<Node<'a>>,
-    /// The JSON types to which the compatibility check is restricted while it checks one type at a
-    /// time. `None` means no restriction.
+    /// The JSON types that the compatibility check is currently considering, when it compares two
+    /// schemas separately for each type. `None` means all types.
     pub(super) only: Option<Types>,
     /// Every JSON subschema that was merged into this list of constraints, directly or through a
     /// reference.
@@ -113,7 +114,8 @@ impl<'a> Conjunction<'a> {
         }
     }
 
-    /// Returns a copy with the `anyOf` or `oneOf` at index `sum` replaced by one alternative.
+    /// Returns a copy of these JSON Schema constraints in which one `anyOf` or `oneOf` is replaced
+    /// by its branch `alternative`. `sum` is that keyword's index in `sums`.
     pub(super) fn with(&self, sum: usize, alternative: Node<'a>) -> Self {
         let mut parts = self.clone();
         parts.sums.remove(sum);

@@ -1,4 +1,5 @@
-//! The subschemas and patterns that one compatibility check has compiled.
+//! A cache of the JSON subschemas and regular expressions that one compatibility check has compiled
+//! into validators.
 
 use crate::json::Json;
 use crate::json_schema::bundle::bundle;
@@ -6,7 +7,8 @@ use crate::json_schema::ref_resolution::Node;
 use crate::json_schema::validate::{CompiledSchema, portable_pattern};
 use std::collections::BTreeMap;
 
-/// A cache of compiled subschemas and patterns. A `None` entry marks one that does not compile.
+/// A cache of compiled JSON subschemas and regular expressions, used during one compatibility
+/// check. A `None` entry marks one that does not compile.
 #[derive(Default)]
 pub(super) struct Validators {
     by_address: BTreeMap<usize, Option<CompiledSchema>>,

@@ -16,7 +16,7 @@ pub enum DecodeError {
     /// The catalog object is corrupt: its JSON is invalid or its checksum is wrong.
     #[error("it is damaged ({0})")]
     Damaged(String),
-    /// A later version of Keld wrote the object.
+    /// The restore catalog object has a format version that only a later Keld release can read.
     #[error("it has format version {0}, which needs a newer Keld")]
     Version(u32),
 }

@@ -12,11 +12,11 @@ use crate::segment_index::{Lineage, SegmentIndex};
 /// A segment on the replica's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LocalSegment {
-    /// The first offset.
+    /// The local segment's base offset.
     pub base_offset: Offset,
-    /// The end offset, exclusive.
+    /// The local segment's end offset, exclusive.
     pub end_offset: Offset,
-    /// The file's size.
+    /// The size of the segment's log file, in bytes.
     pub size_bytes: u64,
     /// The largest record timestamp, or the segment's creation time if there is none.
     pub max_timestamp_ms: i64,
@@ -55,8 +55,8 @@ pub struct Policy {
     pub copy_lag_bytes: Option<u64>,
     /// The topic's `remote.log.copy.disable`: whether uploads are turned off.
     pub copy_disabled: bool,
-    /// `keld.remote.roll.ms`: the longest time that a record stays in the active segment, which is
-    /// never uploaded.
+    /// `keld.remote.roll.ms`: the longest time that a record stays in the active segment before the
+    /// segment is rolled. Only rolled segments are uploaded.
     pub roll_ms: Option<u64>,
 }
 
@@ -93,7 +93,7 @@ pub struct Planner<'a> {
     pub now_ms: i64,
 }
 
-/// A range of offsets that retention deletes as a whole.
+/// The offset range of a segment, or of part of one, that retention deletes as a unit.
 struct Extent {
     end: Offset,
     bytes: u64,
@@ -101,7 +101,8 @@ struct Extent {
 }
 
 impl<'a> Planner<'a> {
-    /// Whether to seal the active segment, which has had records since `written_since_ms`.
+    /// Whether to roll the log's active segment, so that it can be uploaded or expire.
+    /// `written_since_ms` is the time since which the segment has held records.
     pub fn should_roll(&self, written_since_ms: i64) -> bool {
         let Some(active) = self.replica.segments.last().filter(|active| active.size_bytes > 0)
         else {
@@ -171,8 +172,8 @@ impl<'a> Planner<'a> {
     /// segments below the log start offset, and unfinished uploads whose offsets other segments
     /// cover (tiered storage invariants T5 and T8).
     ///
-    /// An unfinished upload is kept until then because a former leader can still finish it, after
-    /// which replicas delete their local copies of its records.
+    /// Any other unfinished upload is kept. A former leader can still finish it, and replicas then
+    /// delete their local copies of its records.
     pub fn obsolete_segments(
         &self,
         leader_epoch: LeaderEpoch,
@@ -231,9 +232,10 @@ impl<'a> Planner<'a> {
         self.sealed().filter(move |one| one.end_offset > uploaded_end)
     }
 
-    /// Returns the higher log start offset that an earlier leader had set, if this replica missed
-    /// the change and the segments below it are gone. A gap without a recorded deletion is a fault,
-    /// and is never skipped (tiered storage invariant T7).
+    /// Detects that an earlier leader advanced the log start offset and deleted the remote segments
+    /// below it, while this replica missed the change. Returns that higher log start offset.
+    /// Offsets that are missing without a recorded deletion are a fault, and are never skipped
+    /// (tiered storage invariant T7).
     fn deleted_start(&self) -> Option<Offset> {
         let Replica { log_start, local_start, lineage, .. } = self.replica;
         let first_remote = self.remote.spans_with_starts(log_start, lineage).next();
@@ -243,9 +245,10 @@ impl<'a> Planner<'a> {
         Some(first.min(reached?)).filter(|start| *start > log_start)
     }
 
-    /// Applies retention to the offset ranges `extents`, oldest first, and returns the end offset
-    /// of the last expired one. A range expires if it is older than `retention_ms`, or if at least
-    /// `retention_bytes` of `total_bytes` remain without it.
+    /// Applies time and size retention to a log's `extents` (segments or parts of them), oldest
+    /// first. Returns the end offset of the last one that expires. An extent expires if it is older
+    /// than `retention_ms`, or if the log still has at least `retention_bytes` without it.
+    /// `total_bytes` is the log's current size.
     fn expire(
         &self,
         extents: impl Iterator<Item = Extent>,

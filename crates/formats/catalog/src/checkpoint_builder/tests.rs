@@ -2,7 +2,7 @@
 //! transaction commits.
 
 use super::*;
-use crate::mark::PartitionMark;
+use crate::offset_checkpoint::PartitionMark;
 use keld_types::Uuid;
 
 const TOPIC: Id = Id(Uuid::from_parts(1, 1));
@@ -37,7 +37,8 @@ fn step(builder: &mut MarkBuilder, round: Round) -> Option<bool> {
     Some(is_complete)
 }
 
-/// A builder that has watched the cluster since before its first transaction.
+/// Returns a builder of offset checkpoints that has seen every transaction commit so far, and has
+/// written one checkpoint.
 fn started() -> MarkBuilder {
     let mut builder = MarkBuilder::default();
     assert!(builder.observe(Round::default()));

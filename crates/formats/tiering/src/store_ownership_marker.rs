@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::codec::crc32c;
 use crate::error::{FormatError, malformed};
 
-/// The key of the [`ClusterMarker`].
+/// The object store key of the [`ClusterMarker`], which names the cluster that may write to the
+/// store.
 pub const MARKER_KEY: &str = "keld/cluster.json";
 
 /// The marker object that names the cluster that owns a key prefix in the object store. Other

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::id::Id;
-use crate::mark::{Commit, PartitionMark};
+use crate::offset_checkpoint::{Commit, PartitionMark};
 use keld_types::Uuid;
 
 const TOPIC: Id = Id(Uuid::from_parts(1, 1));
@@ -126,8 +126,9 @@ fn a_group_goes_back_to_before_an_excluded_transaction_that_committed_its_offset
     assert_eq!(cut(&limits(&[20, 12]), &marks).groups, expected);
 }
 
-/// Compares `cut` with an exhaustive search, for three transactions on three partitions. Every
-/// order of the commit markers in two of the partitions is tried.
+/// Compares the restore end offsets that `cut` chooses with the result of an exhaustive search, for
+/// three transactions on three partitions. Every order of the commit markers in two of the
+/// partitions is tried.
 #[test]
 fn the_cut_is_the_highest_that_tears_no_transaction() {
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];

@@ -24,18 +24,21 @@ pub const RESTORE_LINK: &str = "keld.restore";
 /// copying them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Origin {
-    /// The name of the earlier topic whose remote segments were taken over.
+    /// The name of the deleted or lost topic whose remote segments an undeleted or restored topic
+    /// reuses.
     pub topic: TopicName,
-    /// The ID of the earlier topic whose remote segments were taken over.
+    /// The ID of the deleted or lost topic whose remote segments an undeleted or restored topic
+    /// reuses.
     pub id: TopicId,
-    /// The offset ranges that a restore took over from the earlier topic, by partition index.
-    /// `None` after an undelete, which takes over all offsets.
+    /// For a restored topic, the offset ranges that it reuses from the original topic's remote
+    /// segments, by partition index. `None` for an undeleted topic, which reuses all offsets.
     pub ranges: Option<Vec<Range<Offset>>>,
 }
 
 impl Origin {
-    /// Returns the offsets of `partition` that were taken over from the earlier topic, or `None` if
-    /// the partition was added after the restore.
+    /// Returns the offsets of `partition` that a restored or undeleted topic reads from the
+    /// original topic's remote segments. Returns `None` if the partition was added after the
+    /// restore.
     pub fn range(&self, partition: PartitionIndex) -> Option<Range<Offset>> {
         match &self.ranges {
             None => Some(Offset::ZERO..Offset::new(i64::MAX)),
@@ -81,8 +84,8 @@ impl Origins {
         value.and_then(|value| Self::parse(value)).unwrap_or_default()
     }
 
-    /// Returns the origins to give the new topic that an undelete creates. They are the deleted
-    /// topic's own origins (`self`), followed by the deleted topic itself (`topic` and `id`).
+    /// Appends the deleted topic (`topic` and `id`) to this list of topics whose remote segments
+    /// are reused. The result is the list for the new topic that an undelete creates.
     #[must_use]
     pub fn after_undelete(mut self, topic: TopicName, id: TopicId) -> Self {
         self.0.push(Origin { topic, id, ranges: None });

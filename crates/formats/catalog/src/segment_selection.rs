@@ -10,8 +10,8 @@ use std::ops::Range;
 /// attaches to it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredSegment<T> {
-    /// The segment's offsets that may be restored. If an earlier restore ended inside the segment,
-    /// the range ends at that offset.
+    /// The range of the remote segment's offsets that may be restored. If the topic came from an
+    /// earlier restore that used only part of the segment, the range ends where that restore ended.
     pub offsets: Range<i64>,
     /// The segment's leader epochs with their start offsets, ascending.
     pub epochs: Vec<(i32, i64)>,
@@ -26,8 +26,9 @@ impl<T> StoredSegment<T> {
     }
 }
 
-/// Selects, from a partition's stored `segments`, those that make up its log in the latest leader
-/// epoch history. They are returned in offset order. Neighbours can overlap or leave [`gaps`].
+/// Selects the remote segments from which to restore a partition: those of `segments` that belong
+/// to its latest leader epoch history. They are returned in offset order. Neighbours can overlap or
+/// leave [`gaps`].
 pub fn segment_chain<T>(mut segments: Vec<StoredSegment<T>>) -> Vec<StoredSegment<T>> {
     segments.sort_by_key(|it| it.offsets.end);
     let newest = segments.iter().enumerate();

@@ -17,13 +17,13 @@ pub struct Mark {
     /// The time of the previous mark (offset checkpoint), in Unix milliseconds. `None` for the
     /// first mark.
     pub previous_ms: Option<i64>,
-    /// Whether the list `commits` is complete. It is complete if it has every transaction that
-    /// began to commit after the previous mark (offset checkpoint) and has a commit marker below
-    /// this mark's end offsets. All earlier transactions then have all their markers below these
-    /// end offsets.
+    /// Whether `commits` lists every transaction that was committed between the previous offset
+    /// checkpoint and this one. A transaction counts if its commit began after the previous
+    /// checkpoint and one of its commit markers is below this checkpoint's end offsets. If `true`,
+    /// all earlier transactions have all their markers below these end offsets.
     pub has_all_commits: bool,
     /// Each partition's log start offset, last stable offset and high watermark at the time of this
-    /// checkpoint.
+    /// restore checkpoint.
     pub partitions: PartitionMarks,
     /// The transactions committed since the previous checkpoint that span several partitions or
     /// include group offsets.
@@ -51,12 +51,13 @@ pub struct PartitionMark {
     pub stable: i64,
     /// The high watermark.
     pub end: i64,
-    /// The offset below which the partition's records were in the object store at this checkpoint,
-    /// or 0 if unknown.
+    /// The offset up to which the partition had been uploaded to the object store when this restore
+    /// checkpoint was taken, exclusive. 0 if unknown.
     pub stored: i64,
     /// The leader epoch.
     pub leader_epoch: i32,
-    /// Whether the partition has transactional producers.
+    /// Whether transactional producers write to the partition, so that a restore must keep its
+    /// transactions whole.
     pub transactional: bool,
 }
 
@@ -77,7 +78,8 @@ impl From<PartitionMark> for PartitionRow {
 /// A committed transaction.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Commit {
-    /// The topic id, partition index and offset of each commit marker.
+    /// The location of each of the transaction's commit markers, as topic ID, partition index and
+    /// offset.
     pub markers: Vec<(Id, i32, i64)>,
     /// The partitions of `__consumer_offsets` in which the transaction committed group offsets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

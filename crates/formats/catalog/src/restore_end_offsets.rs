@@ -11,16 +11,17 @@
 //! commits.
 
 use crate::id::PartitionKey;
-use crate::mark::{CommittedOffset, GroupOffsets, Mark};
+use crate::offset_checkpoint::{CommittedOffset, GroupOffsets, Mark};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far one partition could be restored if transactions across partitions were ignored.
+/// The bounds for restoring one partition from the object store, before its end offset is lowered
+/// to keep multi-partition transactions whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Limit {
     /// The highest end offset up to which the partition can be restored.
     pub end: i64,
-    /// The end offset of an earlier restore of this partition. No transaction below it is restored
-    /// only in part.
+    /// If this partition was itself created by an earlier restore, that restore's end offset. All
+    /// transactions below this offset are known to be whole.
     pub restored_end: i64,
     /// Whether the partition may have transactions that are newer than the catalog's last mark
     /// (offset checkpoint).
@@ -41,14 +42,16 @@ pub struct Cut {
     pub needs_earlier_marks: bool,
 }
 
-/// A set of commit markers that a restore must include completely or not at all. It is one
-/// transaction, or all unlisted transactions of a period.
+/// The transaction commit markers that a restore must include either all or none of. They belong to
+/// one transaction, or to all transactions of a period for which the individual commits were not
+/// recorded.
 struct Unit {
-    /// For each partition, the offset range in which the commit markers may lie, as start and
-    /// exclusive end.
+    /// The offset range in which the transactions' commit markers may lie in each partition, as
+    /// `(partition, start, exclusive end)`.
     markers: Vec<(PartitionKey, i64, i64)>,
-    /// The number of marks (offset checkpoints), counted from the oldest, whose group offsets
-    /// predate these transactions.
+    /// The number of offset checkpoints taken before this transaction, or group of transactions,
+    /// committed. If a restore leaves the transactions out, it takes the group offsets from the
+    /// last of those checkpoints.
     marks_before: usize,
     /// The partitions of `__consumer_offsets` in which these transactions committed group offsets.
     /// `None` means every partition that has transactional producers.
@@ -107,9 +110,9 @@ fn commit_units<'a>(
     })
 }
 
-/// Returns one all-or-nothing `Unit` for each period whose transactions are unknown. Such a period
-/// is a run of marks (offset checkpoints) that do not list all commits, or the time after the last
-/// mark.
+/// Returns one group of commit markers, to be restored entirely or not at all, for each period
+/// whose individual transactions were not recorded. Such a period is a run of offset checkpoints
+/// (`marks`) with incomplete commit lists, or the time after the last checkpoint.
 fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<Unit> {
     let unit = |first: usize, closing: Option<usize>| {
         let before = first.checked_sub(1).map(|index| &marks[index]);
@@ -137,9 +140,10 @@ fn unknown_units(limits: &BTreeMap<PartitionKey, Limit>, marks: &[Mark]) -> Vec<
     units
 }
 
-/// Returns the group offsets to restore, normally those of the last mark (offset checkpoint). A
-/// group that may have committed offsets in an `excluded` transaction gets the offsets of the last
-/// mark before that transaction. It then reprocesses the input whose output was not restored.
+/// Returns the committed group offsets to restore, normally those of the last offset checkpoint in
+/// `marks`. `excluded` holds the transactions that the restore leaves out. A group that may have
+/// committed offsets in one of them is rewound to the last checkpoint before it, so that the group
+/// reprocesses that transaction's input.
 fn groups(marks: &[Mark], excluded: &[Unit]) -> Vec<GroupOffsets> {
     let rewinds: BTreeSet<(Option<i32>, usize)> = excluded
         .iter()

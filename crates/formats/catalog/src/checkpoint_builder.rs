@@ -1,13 +1,13 @@
-//! Builds marks (offset checkpoints) from the brokers' reports, and decides whether a mark lists
-//! all committed transactions.
+//! Builds the restore catalog's offset checkpoints ("marks") from the brokers' reports, and decides
+//! whether a checkpoint lists all committed transactions.
 //!
-//! A collection round first asks every broker for its offsets, and then for its transaction
-//! commits. A transaction coordinator reports only once the commits that it had begun are complete.
-//! So every commit marker below a collected offset belongs to a reported commit, unless a
-//! coordinator moved, restarted or lost track of a marker.
+//! Every broker is asked first for its offsets, and then for its transaction commits. A transaction
+//! coordinator reports only once the commits that it had begun are complete. So every commit marker
+//! below a collected offset belongs to a reported commit, unless a coordinator moved, restarted or
+//! lost track of a marker.
 
 use crate::id::{Id, PartitionKey};
-use crate::mark::{Commit, GroupOffsets, Mark, PartitionMarks};
+use crate::offset_checkpoint::{Commit, GroupOffsets, Mark, PartitionMarks};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +27,15 @@ pub struct OffsetsReport {
     pub groups: Vec<GroupOffsets>,
 }
 
-/// A position in a broker's journal of the transaction commits that it has coordinated.
+/// A position in the list of transaction commits that a broker process has coordinated. It lets a
+/// query ask for only the newer commits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JournalPosition {
-    /// The ID of the broker process that keeps the journal of transaction commits.
+    /// The ID of the broker process that recorded the transaction commits. A position is meaningful
+    /// only within one process.
     pub process: Id,
-    /// The number of transaction commits before this journal position, including those that could
-    /// not be recorded.
+    /// The number of transaction commits that the broker process has coordinated up to this
+    /// position in its list of commits. It includes commits that could not be recorded.
     pub commits: u64,
 }
 
@@ -45,16 +47,17 @@ pub struct CommitsReport {
     /// The transaction commits that the broker recorded after the journal position given in the
     /// query.
     pub commits: Vec<Commit>,
-    /// The leader epoch of each partition of `__transaction_state` that the broker serves. Empty if
-    /// a transaction commit that began before the query is still in progress.
+    /// The leader epoch of each partition of `__transaction_state` that the broker coordinates.
+    /// Empty if the broker's report is incomplete, because a transaction commit that began before
+    /// the query is still in progress.
     pub shards: BTreeMap<i32, i32>,
 }
 
-/// The brokers' reports from one round of collecting a mark (offset checkpoint), and the partitions
-/// that the reports must cover according to the cluster metadata.
+/// The input for one offset checkpoint of the restore catalog: the reports collected from all
+/// brokers, and the partitions that those reports must cover.
 #[derive(Debug, Default)]
 pub struct Round {
-    /// All partitions whose offsets the checkpoint should contain.
+    /// All partitions whose log offsets the next restore checkpoint should contain.
     pub partitions: BTreeSet<PartitionKey>,
     /// The partition count of `__consumer_offsets`, or 0 if it does not exist.
     pub group_shards: usize,
@@ -74,18 +77,20 @@ pub struct MarkBuilder {
     /// The newest mark (offset checkpoint) in the object store, without its list of transaction
     /// commits.
     written: Option<Mark>,
-    /// The brokers' reports from the last collection round. Their transaction commits have moved to
-    /// `pending`.
+    /// The brokers' latest reports of their offsets, from which the next offset checkpoint is
+    /// built. The transaction commits that they reported have been moved to `pending`.
     round: Round,
     pending: Vec<Commit>,
     positions: BTreeMap<i32, JournalPosition>,
-    /// The leader epoch of each partition of `__transaction_state`, from the last collection round
-    /// in which all transaction coordinators reported.
+    /// The leader epoch of each partition of `__transaction_state`, as of the last time that all
+    /// transaction coordinators reported their commits. A changed epoch shows that a coordinator
+    /// has moved.
     coordinators: Option<BTreeMap<i32, i32>>,
-    /// Whether all transaction coordinators reported in the last collection round.
+    /// Whether all transaction coordinators answered the latest request for their transaction
+    /// commits.
     is_settled: bool,
-    /// Whether transaction commits may have gone unrecorded. It is reset when a mark (offset
-    /// checkpoint) is written for a round in which all transaction coordinators reported.
+    /// Whether some transaction commits may be missing from the next offset checkpoint. It is reset
+    /// once a checkpoint is written for which all transaction coordinators reported.
     has_lost_commits: bool,
 }
 
@@ -108,8 +113,9 @@ impl MarkBuilder {
         self.positions.get(&broker).copied()
     }
 
-    /// Takes the brokers' reports from one collection round. Returns whether they cover all
-    /// partitions, group coordinators and transaction coordinators.
+    /// Takes the brokers' reports of offsets and transaction commits for the next offset
+    /// checkpoint. Returns whether the reports cover all partitions, group coordinators and
+    /// transaction coordinators.
     pub fn observe(&mut self, mut round: Round) -> bool {
         let mut shards = BTreeMap::new();
         for (broker, mut report) in std::mem::take(&mut round.commits) {

@@ -16,8 +16,8 @@ const ELEMENTS: usize = 4000;
 /// array doubling its capacity.
 const AMPLIFICATION_MAX: usize = 80;
 
-/// Builds a message in which array number `target` has many empty elements, and every other array
-/// has one or none.
+/// A generator of test messages in which one array has many empty elements and every other array
+/// has one or none. `target` is the index of that array, counting the message's arrays in order.
 struct Filler<'a> {
     schema: Schema<'a>,
     target: usize,

@@ -3,8 +3,8 @@
 //!
 //! A copy is a series of objects (chunks) that hold record batches. The chunks form generations. A
 //! generation starts with a full copy of the compacted log and continues with the batches appended
-//! later. The full copy lacks records that compaction had removed. So a generation is accurate only
-//! for restores up to at least the offset at which the full copy was taken.
+//! later. The full copy lacks records that compaction had removed. So a generation cannot
+//! accurately restore the log as it was before the full copy was taken.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,32 +13,34 @@ use std::ops::Range;
 /// except `bytes`, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Chunk {
-    /// The start time of the chunk's generation (a full copy of the log plus later appends), in
-    /// Unix milliseconds.
+    /// The start time of the full backup that this backup object is part of or continues, in Unix
+    /// milliseconds.
     pub generation_ms: i64,
-    /// The first offset of the chunk's generation (a full copy of the log plus later appends).
+    /// The first offset of the full backup that this backup object is part of or continues.
     pub base: i64,
-    /// The partition's high watermark when the full copy that starts this chunk's generation was
-    /// taken.
+    /// The compacted partition's high watermark at the time of the full backup that this backup
+    /// object is part of or continues.
     pub valid_from: i64,
-    /// The first offset that the chunk covers.
+    /// The first offset that this backup object covers.
     pub start: i64,
-    /// The offset after the chunk's last batch.
+    /// The offset after the last batch in this backup object.
     pub end: i64,
-    /// When the chunk was written, in Unix milliseconds.
+    /// When this backup object was written, in Unix milliseconds.
     pub written_ms: i64,
     /// The object's size.
     pub bytes: u64,
 }
 
 impl Chunk {
-    /// Returns the chunk's object name, relative to the partition's directory in the object store.
+    /// Returns the name of this backup object, relative to the compacted partition's directory in
+    /// the object store.
     pub fn name(&self) -> String {
         let Self { generation_ms, base, valid_from, start, end, written_ms, .. } = self;
         format!("{generation_ms}-{base}-{valid_from}-{start}-{end}-{written_ms}.log")
     }
 
-    /// Parses a chunk's object name. `bytes` is the object's size, which the name does not hold.
+    /// Parses the name of one object in a compacted partition's backup. `bytes` is the object's
+    /// size, which the name does not hold.
     pub fn parse(name: &str, bytes: u64) -> Option<Self> {
         let fields = name.strip_suffix(".log")?.split('-').map(|field| field.parse().ok());
         let fields: Vec<i64> = fields.collect::<Option<_>>()?;
@@ -47,20 +49,23 @@ impl Chunk {
     }
 }
 
-/// One generation of a compacted partition's backup: a full copy of the log plus later appends. It
-/// holds the chunks up to the first missing one.
+/// One full backup of a compacted partition, together with the incremental backups of later
+/// appends. Each backup consists of objects (chunks). If a chunk is missing, the later ones are
+/// left out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Generation {
     /// When this generation's full copy of the log began, in Unix milliseconds.
     pub started_ms: i64,
-    /// The lowest end offset that this backup generation restores accurately. Below it, compaction
-    /// may already have removed records that were still current then.
+    /// The lowest offset up to which this backup of a compacted partition can be restored
+    /// accurately. A restore to a lower offset may lack records, because compaction had removed
+    /// them before the full backup was taken.
     pub valid_from: i64,
-    /// The offsets that `chunks` cover.
+    /// The offset range that the backup objects in `chunks` cover.
     pub offsets: Range<i64>,
-    /// The chunks in offset order. After a leader change they can overlap.
+    /// The backup's objects, in offset order. After a leader change their offset ranges can
+    /// overlap.
     pub chunks: Vec<Chunk>,
-    /// If a chunk of the backup is missing, the first offset of the next chunk that exists.
+    /// If an object of the backup is missing, the first offset of the next object that exists.
     pub resumes_at: Option<i64>,
 }
 
@@ -95,9 +100,10 @@ pub fn generations(mut chunks: Vec<Chunk>) -> Vec<Generation> {
     all.into_values().collect()
 }
 
-/// Chooses the backup generation from which to restore a compacted partition up to offset `end`.
-/// Only complete generations that reach `end` qualify. Returns the newest one whose full copy was
-/// taken at or before `end`, or else the oldest.
+/// Chooses the backup generation (a full copy of the log plus later appends) from which to restore
+/// a compacted partition up to offset `end`. A generation qualifies if its full copy is complete
+/// and it reaches `end`. Returns the newest one that was started at or before offset `end`, or else
+/// the oldest.
 pub fn generation_for(generations: &[Generation], end: i64) -> Option<&Generation> {
     let mut usable = generations.iter().filter(|it| it.is_complete() && it.offsets.end >= end);
     usable.clone().rfind(|it| it.valid_from <= end).or_else(|| usable.next())

@@ -1,10 +1,10 @@
-//! The leader epochs of mirrors.
+//! The leader epochs of a cluster link's mirror topics.
 //!
-//! Mirrored batches keep the source's leader epochs. Batches that this cluster writes after a failover
-//! need epochs that the source will never use: the log then shows which cluster wrote each record, and
-//! the former source can find the divergence point. A mirror therefore leads in the next block of a
-//! million epochs above the source's. Within that block the cluster id selects a range of a thousand,
-//! because two mirrors of one source may both be failed over.
+//! Mirrored batches keep the source's leader epochs. Batches that this cluster writes after a
+//! failover need epochs that the source will never use. The log then shows which cluster wrote each
+//! record, and the former source can find the divergence point. A mirror's epochs therefore start
+//! above the next multiple of one million. A hash of the cluster ID selects a range of a thousand
+//! epochs from there, because two mirrors of one source may both be failed over.
 
 use keld_types::LeaderEpoch;
 
@@ -16,9 +16,9 @@ const THOUSAND: i32 = 1_000;
 /// leaders; this limit leaves room for 147 million elections.
 pub(crate) const MIRROR_EPOCH_MAX: i32 = 2_000 * MILLION;
 
-/// Returns the lowest leader epoch that a mirror topic in `cluster` may use when its source topic
-/// is in leader epoch `source`. The result lies in the next block of a million epochs above
-/// `source`.
+/// Returns the minimum leader epoch for a mirror topic whose source topic is in leader epoch
+/// `source`. It is the next multiple of one million above `source`, plus an amount derived from the
+/// ID of the mirroring `cluster`.
 pub fn epoch_above(source: LeaderEpoch, cluster: &str) -> LeaderEpoch {
     let above = (source.get().max(0) / MILLION).saturating_add(1).saturating_mul(MILLION);
     LeaderEpoch::new(above.saturating_add(cluster_offset(cluster)))
@@ -30,9 +30,10 @@ pub fn has_epochs_of_mirrors(leader: LeaderEpoch) -> bool {
     leader.get() >= MILLION
 }
 
-/// Returns the lowest leader epoch of the batches that `cluster` itself wrote to a former mirror
-/// partition since its last failover. `leader` is the partition's current leader epoch. Returns
-/// `None` if the partition never was a mirror.
+/// Returns the lowest leader epoch that the cluster with ID `cluster` can have used for its own
+/// writes to a former mirror partition, after its last failover. Batches mirrored before that
+/// failover have lower epochs. `leader` is the partition's current leader epoch. Returns `None` if
+/// the partition never was a mirror.
 pub fn own_epochs(leader: LeaderEpoch, cluster: &str) -> Option<LeaderEpoch> {
     let least = LeaderEpoch::new(
         (leader.get() / MILLION * MILLION).saturating_add(cluster_offset(cluster)),
@@ -40,8 +41,10 @@ pub fn own_epochs(leader: LeaderEpoch, cluster: &str) -> Option<LeaderEpoch> {
     (has_epochs_of_mirrors(leader) && least <= leader).then_some(least)
 }
 
-/// Returns where the leader epochs reserved for `cluster` begin within each block of a million
-/// epochs. Each cluster uses a range of a thousand epochs, chosen by a hash of its cluster ID.
+/// Returns the start of the range of leader epochs that the cluster with ID `cluster` uses for its
+/// mirror topics, relative to a multiple of one million. Each cluster uses a range of a thousand
+/// epochs, chosen by a hash of its ID, so that two mirrors of one source are unlikely to use the
+/// same epochs.
 fn cluster_offset(cluster: &str) -> i32 {
     // FNV-1a.
     let hash = cluster
