@@ -1,6 +1,7 @@
 //! The connection pool and the metadata and coordinator caches shared by all client types.
 
 mod coordinators;
+pub(crate) mod leader_hints;
 
 use crate::config::ClientConfig;
 use crate::connection::Connection;

@@ -4,6 +4,7 @@ use super::Shared;
 use super::accumulator::{MetadataAction, Outcome, PartitionRegistration};
 use super::batch::{Batch, ProducerIdentity};
 use crate::client::Topics;
+use crate::client::leader_hints::LeaderHint;
 use crate::config::in_ms;
 use crate::error::{ApiError, ClientError};
 use futures_util::StreamExt;
@@ -20,6 +21,7 @@ use keld_wire::messages::produce_response::PartitionProduceResponse;
 use keld_wire::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The last version of Produce that names topics; later ones use ids.
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
@@ -27,6 +29,13 @@ const PRODUCE_BY_NAME_VERSION: i16 = 12;
 /// The last version of Produce in which a write does not implicitly add its partition to the
 /// transaction (KIP-890).
 const PRODUCE_EXPLICIT_VERSION: i16 = 11;
+
+/// The retry backoff is divided by this while a new leader has not yet learned of its election,
+/// which takes it a few milliseconds.
+const NEW_LEADER_BACKOFF_DIVISOR: u32 = 32;
+
+/// The number of attempts at a batch after which leader hints no longer shorten its retry backoff.
+const HINTED_ATTEMPTS_MAX: u32 = 8;
 
 type Batches = Vec<(TopicPartition, Batch)>;
 
@@ -269,6 +278,8 @@ impl Sender {
             Ok(Some(response)) => outcomes(response),
             Ok(None) | Err(_) => BTreeMap::new(),
         };
+        let hints = answer.iter().flatten().flat_map(|response| self.apply_hints(broker, response));
+        let hints: BTreeMap<TopicPartition, LeaderHint> = hints.collect();
         for (partition, batch) in batches {
             let outcome = match &answer {
                 Ok(Some(_)) => outcomes.remove(&partition).unwrap_or_else(|| {
@@ -283,12 +294,39 @@ impl Sender {
             if let Outcome::Refused { error, .. } = &outcome {
                 tracing::debug!(%partition, %error, attempts = batch.attempts(), "batch rejected");
             }
-            let retry_at = now + self.shared.client.config().backoff(batch.attempts());
-            let advice = self.shared.accumulator().finish(&partition, batch, outcome, retry_at);
-            if advice == MetadataAction::RefreshMetadata {
+            let backoff = self.shared.client.config().backoff(batch.attempts());
+            // Hints that have not led to a leader after many attempts are wrong.
+            let hint = hints.get(&partition).filter(|_| batch.attempts() <= HINTED_ATTEMPTS_MAX);
+            let (backoff, needs_metadata) = match hint {
+                Some(LeaderHint::Moved) => (Duration::ZERO, false),
+                Some(LeaderHint::BrokerIsBehind) => (backoff / NEW_LEADER_BACKOFF_DIVISOR, false),
+                Some(LeaderHint::Unknown) | None => (backoff, true),
+            };
+            let advice = self.shared.accumulator().finish(&partition, batch, outcome, now + backoff);
+            if advice == MetadataAction::RefreshMetadata && needs_metadata {
                 self.refresh_at.get_or_insert(now);
             }
         }
+    }
+
+    /// Applies the leaders that the response of `broker` names for the partitions it rejected.
+    fn apply_hints(
+        &self,
+        broker: BrokerId,
+        response: &ProduceResponse,
+    ) -> Vec<(TopicPartition, LeaderHint)> {
+        let mut hints = Vec::new();
+        for topic in &response.responses {
+            let partitions = topic.partition_responses.iter();
+            for rejected in partitions.filter(|it| it.current_leader.leader_id >= 0) {
+                let name = TopicName::new(topic.name.as_str());
+                let partition = TopicPartition::new(name, PartitionIndex::new(rejected.index));
+                let (leader, endpoints) = (&rejected.current_leader, &response.node_endpoints);
+                let hint = self.shared.client.apply_leader_hint(&partition, broker, leader, endpoints);
+                hints.push((partition, hint));
+            }
+        }
+        hints
     }
 
     /// Refreshes metadata after a failure, for leaderless topics, or when it is stale.

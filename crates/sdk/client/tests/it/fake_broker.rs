@@ -23,7 +23,7 @@ use keld_wire::messages::offset_commit_response::{
 use keld_wire::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use keld_wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use keld_wire::messages::produce_response::{LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse};
 use keld_wire::messages::{
     ApiVersionsResponse, FetchRequest, FetchResponse, FindCoordinatorResponse, HeartbeatResponse,
     InitProducerIdResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupResponse,
@@ -48,6 +48,8 @@ pub(crate) enum Fault {
     /// The fake broker writes nothing and returns the given error for every partition of the
     /// request.
     Refuse(ErrorCode),
+    /// The fake broker rejects a Produce request and names the leader, which has its own address.
+    NotLeader { leader_id: i32, leader_epoch: i32 },
     /// The fake broker applies the request's writes, then closes the connection without responding.
     WriteAndCut,
     /// The fake broker writes nothing and closes the connection without responding.
@@ -234,7 +236,7 @@ impl FakeBroker {
             Some(Fault::Delay(duration)) => {
                 env.clock.sleep_until(env.clock.monotonic() + duration).await;
             }
-            Some(Fault::Refuse(_) | Fault::WriteAndCut) | None => {}
+            Some(Fault::Refuse(_) | Fault::NotLeader { .. } | Fault::WriteAndCut) | None => {}
         }
         let is_empty_fetch = match &request {
             Request::Fetch(fetch) => self.fetch(fetch).1,
@@ -392,6 +394,12 @@ impl FakeBroker {
     fn produce(&self, request: &ProduceRequest, fault: Option<Fault>) -> ProduceResponse {
         let mut state = self.state();
         let limit = state.batch_bytes_max.unwrap_or(usize::MAX);
+        let (mut current_leader, mut node_endpoints) = (LeaderIdAndEpoch::default(), Vec::new());
+        if let Some(Fault::NotLeader { leader_id, leader_epoch }) = fault {
+            current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..current_leader };
+            let (node_id, host, port) = (leader_id, Str::from_static(HOST), i32::from(PORT));
+            node_endpoints.push(NodeEndpoint { node_id, host, port, ..NodeEndpoint::default() });
+        }
         let mut responses = Vec::new();
         for topic in &request.topic_data {
             let mut partition_responses = Vec::new();
@@ -403,6 +411,7 @@ impl FakeBroker {
                 let place = (topic.name.to_string(), partition.index);
                 let admitted = match fault {
                     Some(Fault::Refuse(code)) => Err(code),
+                    Some(Fault::NotLeader { .. }) => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
                     _ if batch.bytes().len() > limit => Err(ErrorCode::MESSAGE_TOO_LARGE),
                     _ if request.transactional_id.is_none() => Ok(()),
                     _ => state.transactions.admit(place.clone(), batch.header()),
@@ -413,6 +422,7 @@ impl FakeBroker {
                     index: partition.index,
                     error_code: result.err().unwrap_or(ErrorCode::NONE),
                     base_offset: result.unwrap_or(-1),
+                    current_leader: current_leader.clone(),
                     ..PartitionProduceResponse::default()
                 });
             }
@@ -422,7 +432,7 @@ impl FakeBroker {
                 ..TopicProduceResponse::default()
             });
         }
-        ProduceResponse { responses, ..ProduceResponse::default() }
+        ProduceResponse { responses, node_endpoints, ..ProduceResponse::default() }
     }
 
     /// Handles a Fetch request in the fake broker. Returns the response, and whether it contains no

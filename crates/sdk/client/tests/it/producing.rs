@@ -382,3 +382,41 @@ fn what_cannot_work_is_refused_at_once() {
         })
         .expect("ends");
 }
+
+/// Produces a record whose first attempts meet `faults`. Returns how long that took, and the number
+/// of Metadata requests meanwhile.
+fn produce_through(faults: Vec<Fault>) -> (Duration, usize) {
+    let mut simulation = Simulation::new(8);
+    let (broker, _process) = FakeBroker::start(&mut simulation, 1);
+    let process = simulation.process("client");
+    let env = process.env().clone();
+    let measured = simulation.run(&process, async move {
+        let clock = env.clock.clone();
+        let client = Client::connect(env, config()).await.expect("the broker is there");
+        let producer = Producer::new(&client, small_batches()).expect("a good configuration");
+        producer.send(record(0)).await.expect("taken").await.expect("written");
+        broker.state().faults = faults.into();
+        broker.state().requests.clear();
+        let since = clock.monotonic();
+        let written = producer.send(record(1)).await.expect("taken").await.expect("written");
+        assert_eq!(written.offset.get(), 1);
+        let requests = broker.state().requests.clone();
+        (clock.monotonic() - since, requests.iter().filter(|key| **key == keld_wire::ApiKey::Metadata).count())
+    });
+    measured.expect("ends")
+}
+
+#[test]
+fn a_batch_goes_to_the_leader_that_the_rejection_names_without_a_backoff() {
+    let backoff = config().retry_backoff;
+    let moved = Fault::NotLeader { leader_id: 2, leader_epoch: 5 };
+    let behind = Fault::NotLeader { leader_id: 1, leader_epoch: 4 };
+    for faults in [vec![moved], vec![moved, behind]] {
+        let (took, refreshes) = produce_through(faults);
+        assert!(took < backoff / 2 && refreshes == 0, "{took:?}, {refreshes} refreshes");
+    }
+    let (took, refreshes) = produce_through(vec![Fault::Refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER)]);
+    assert!(took >= backoff && refreshes == 1, "{took:?}, {refreshes} refreshes");
+    let (_, refreshes) = produce_through([vec![moved], vec![behind; 8]].concat());
+    assert_eq!(refreshes, 1, "hints that lead nowhere end in a metadata refresh");
+}
