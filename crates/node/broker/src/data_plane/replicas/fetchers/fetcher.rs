@@ -30,10 +30,10 @@ use tokio::sync::Notify;
 /// The backoff after a partition's first failed replica fetch. It doubles up to
 /// `replica.fetch.backoff.ms`. It starts short because the usual cause passes quickly: the leader
 /// has not yet learned that it leads, or that this replica is back.
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+const BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// How long a replica fetcher waits, at least, before it again abandons a pending fetch to include
 /// newly added partitions.
-const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// The node's handle to a fetcher task.
 #[derive(Debug)]
@@ -130,6 +130,8 @@ struct FetchPlan {
     /// How long until the replication throttle lets the omitted partitions be fetched again. `None`
     /// if it omits none.
     pause: Option<Duration>,
+    /// The time until the first of the omitted partitions ends its backoff, if any is backing off.
+    backoff: Option<Duration>,
     /// The largest follower lag in committed records, including the partitions that this fetch
     /// omits.
     lag_max: i64,
@@ -292,6 +294,8 @@ impl Task {
             };
             wanted.lag_max = wanted.lag_max.max(tracked.lag);
             if tracked.until > now {
+                let left = tracked.until - now;
+                wanted.backoff = Some(wanted.backoff.map_or(left, |other| other.min(left)));
                 wanted.leave_out(*key);
                 continue;
             }
@@ -465,8 +469,9 @@ impl Task {
     fn limits(&self, wanted: &FetchPlan) -> FetchLimits {
         let config = self.node_context.config();
         let replication = &config.replication;
-        // End the long poll when the throttled partitions become eligible again.
-        let pause = wanted.pause.and_then(|pause| i32::try_from(pause.as_millis()).ok());
+        // End the long poll when an omitted partition becomes eligible again.
+        let pause = wanted.pause.into_iter().chain(wanted.backoff).min();
+        let pause = pause.and_then(|pause| i32::try_from(pause.as_micros().div_ceil(1000)).ok());
         FetchLimits {
             replica: config.node_id,
             broker_epoch: self.node_context.broker_epoch(),
