@@ -158,15 +158,19 @@ fn replay_segment(
         missing.push((entry, data));
     }
     for (entry, data) in missing {
-        if data.is_none() || entry.position > size {
+        if entry.position > size {
+            // The segment is older than the journal, as in a copy of a running node's files.
+            tracing::warn!(path = %path.display(), "the segment ends before its journal entries");
+            break;
+        }
+        size = size.max(entry.position + u64::from(entry.length));
+        let Some(data) = data else {
             replayed.lost_end = Some(entry.end);
-        }
-        if let Some(data) = data {
-            file.write_all_at(&mut [IoSlice::new(data)], entry.position)
-                .map_err(|error| shared.failure("write", &path, error))?;
-            size = size.max(entry.position + u64::from(entry.length));
-            replayed.restored_bytes += u64::from(entry.length);
-        }
+            continue;
+        };
+        file.write_all_at(&mut [IoSlice::new(data)], entry.position)
+            .map_err(|error| shared.failure("write", &path, error))?;
+        replayed.restored_bytes += u64::from(entry.length);
     }
     if must_sync {
         // After a kill, even bytes that were already there may be only in the page cache.

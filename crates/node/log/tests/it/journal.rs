@@ -242,6 +242,17 @@ fn a_damaged_record_is_reported_only_if_its_data_is_lost() {
 }
 
 #[test]
+fn a_copy_whose_segment_is_older_than_its_journal_opens_with_the_copied_records() {
+    let mut node = Node::journaled();
+    let copied = node.disk.content(&file(SEGMENT)).unwrap();
+    // Both journal files are overwritten meanwhile.
+    (0..100).for_each(|_| node.write("later"));
+    let disk = node.disk.crashed(Crash::Killed);
+    overwrite(&disk, &file(SEGMENT), &copied);
+    assert_eq!(values(&disk), "s0 s1 j2 j3 j4");
+}
+
+#[test]
 fn a_journal_of_garbage_or_of_any_length_does_no_harm() {
     let node = Node::journaled();
     let journal = node.disk.content(Path::new(JOURNAL)).unwrap();
