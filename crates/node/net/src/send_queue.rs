@@ -31,6 +31,8 @@ const GATHERED_BYTES_MAX: usize = 256 * 1024;
 const SLICES_MAX: usize = 64;
 /// Bytes of a file range that are checked and loaded into the page cache ahead of sending.
 const WINDOW_BYTES: usize = 1024 * 1024;
+/// Bytes that are read ahead at a time for a consumer whose data is not in the page cache.
+const READ_AHEAD_BYTES: u64 = 4 * 1024 * 1024;
 
 thread_local! {
     /// Scratch buffer for small file ranges that are sent with `writev`.
@@ -50,6 +52,9 @@ pub(crate) struct SendQueue {
     /// file range that is waiting in the send queue.
     warm: Range<u64>,
     warming: Option<BoxFuture<io::Result<()>>>,
+    /// The file positions that were last read ahead. A send that reaches them starts the next read
+    /// ahead, so that a consumer that reads on does not wait for the disk again.
+    read_ahead: Range<u64>,
 }
 
 /// The location of the bytes for one slice of the next `writev` call.
@@ -156,6 +161,7 @@ impl SendQueue {
             return Some(ready.min(length));
         }
         let window = length.min(WINDOW_BYTES);
+        self.continue_read_ahead(file, position);
         if self.cold.is_none() || file.is_in_memory(position, window) {
             self.warm = position..position + window as u64;
             return Some(window);
@@ -171,11 +177,26 @@ impl SendQueue {
         let (read, next) = (Arc::clone(file), Arc::clone(file));
         let end = position + length as u64;
         self.warm = position..end;
+        let is_read_ahead = (end..=end + 2 * READ_AHEAD_BYTES).contains(&self.read_ahead.end);
+        if !is_read_ahead {
+            self.read_ahead = end..end + READ_AHEAD_BYTES;
+        }
         self.warming = Some(Box::pin(async move {
             cold.warm(read, position, length).await?;
-            cold.prefetch(next, end, WINDOW_BYTES);
+            if !is_read_ahead {
+                cold.prefetch(next, end, READ_AHEAD_BYTES as usize);
+            }
             Ok(())
         }));
+    }
+
+    /// Reads further ahead in `file` if a send at `position` has reached the last read ahead.
+    fn continue_read_ahead(&mut self, file: &Arc<dyn File>, position: u64) {
+        if let Some(cold) = self.cold.as_ref().filter(|_| self.read_ahead.contains(&position)) {
+            let start = self.read_ahead.end;
+            self.read_ahead = start..start + READ_AHEAD_BYTES;
+            cold.prefetch(Arc::clone(file), start, READ_AHEAD_BYTES as usize);
+        }
     }
 
     /// Sends the in-memory response parts and small file ranges at the front of the send queue in

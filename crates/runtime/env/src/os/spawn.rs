@@ -241,6 +241,8 @@ impl BlockingPool {
         let mut queue = self.queue();
         if queue.idle > queue.work.len() || queue.threads == self.threads_max {
             queue.work.push_back(job);
+            // Unlock first, or the woken thread would block again on the mutex.
+            drop(queue);
             self.waiting.notify_one();
             return;
         }
