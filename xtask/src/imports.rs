@@ -22,7 +22,7 @@ const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 /// Accepted import cycles: the crate, the modules and the reason.
 const KNOWN: [(&str, &[&str], &str); 1] = [(
     "replication",
-    &["cluster_interface", "follower_progress", "fsync_batching", "partition", "state"],
+    &["follower_progress", "fsync_batching", "partition", "replication_context", "state"],
     "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
@@ -62,7 +62,7 @@ const BROKER: [(&str, &[&str]); 14] = [
     ("tiering", &[]),
     ("coordinators", &["coordinator_runtime", "share_state", "shares", "transactions"]),
     ("links", &[]),
-    ("catalog", &[]),
+    ("restore_catalog", &[]),
     ("membership", &[]),
     ("observability", &["consumer_lag", "diagnostics", "metrics"]),
     ("request_handling", &["authorization", "apis", "dispatch"]),

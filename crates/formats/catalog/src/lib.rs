@@ -2,7 +2,7 @@
 //! catalog is the metadata and offsets that a cluster keeps in its object store, so that it can be
 //! rebuilt from the store alone.
 //!
-//! The crate is sans-IO. The broker does the I/O (`crates/node/broker/src/catalog`) and makes the
+//! The crate is sans-IO. The broker does the I/O (`crates/node/broker/src/restore_catalog`) and makes the
 //! [`Plan`], which `keld restore` applies.
 
 mod checkpoint_builder;

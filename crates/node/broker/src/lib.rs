@@ -7,7 +7,6 @@
 //!
 //! `docs/design/broker.md` lists the modules in dependency order.
 
-mod restore_catalog;
 mod common;
 mod controller_client;
 mod coordinators;
@@ -18,6 +17,7 @@ mod network;
 mod node;
 mod observability;
 mod request_handling;
+mod restore_catalog;
 mod security;
 mod tiering;
 

@@ -6,7 +6,6 @@ mod publisher;
 mod undelete;
 mod wiring;
 
-use crate::restore_catalog::Catalog;
 use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
 use crate::controller_client::replicate_internal_topics;
@@ -30,6 +29,7 @@ use crate::observability::diagnostics::Diagnostics;
 use crate::observability::metrics::Metrics;
 use crate::request_handling::apis::cluster::Telemetry;
 use crate::request_handling::dispatch::Dispatch;
+use crate::restore_catalog::Catalog;
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::RequiredAcl;
 use crate::security::http_backend::HttpBackend;

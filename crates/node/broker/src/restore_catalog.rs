@@ -6,26 +6,26 @@
 //! partition and group offsets. Each leader copies its compacted partitions to the bucket, and
 //! fills the partitions of restored and undeleted topics. Any broker plans a restore on request.
 
-mod restore_tasks;
-mod compacted_log_copier;
+mod catalog_selection;
 mod cluster_description;
+mod compacted_log_copier;
 mod jobs;
-mod segment_listing;
 mod objects;
 mod offset_reports;
 mod partition_restore;
 mod parts;
 mod planner;
 mod restorable_offsets;
-mod catalog_selection;
+mod restore_tasks;
+mod segment_listing;
 mod writer;
 
 pub(crate) use parts::CatalogParts;
 
-use restore_tasks::Adoptions;
 use compacted_log_copier::Copier;
 use jobs::{Jobs, Progress};
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
+use restore_tasks::Adoptions;
 use std::sync::Arc;
 use writer::Writer;
 

@@ -73,7 +73,7 @@ impl From<ErrorCode> for Reply {
 
 /// The replies and log records that one call to a coordinator produces. The broker first sends the
 /// replies. It then appends any records as one batch and calls
-/// [`appended`](crate::Machine::appended) or [`append_failed`](crate::Machine::append_failed)
+/// [`appended`](crate::CoordinatorMachine::appended) or [`append_failed`](crate::CoordinatorMachine::append_failed)
 /// before anything else.
 #[derive(Clone, PartialEq, Debug)]
 #[must_use]

@@ -47,6 +47,8 @@ pub use active_controller::ActiveController;
 pub use driver::{OpenQuorum, Publication, Publications};
 pub use error::QuorumError;
 pub use event::VoterEdit;
-pub use format_storage::{FormatRequest, InitialControllers, StorageError, all_directories, format};
+pub use format_storage::{
+    FormatRequest, InitialControllers, StorageError, all_directories, format,
+};
 pub use handle::QuorumHandle;
 pub use status::{QuorumMetrics, QuorumStatus, ReplicaStatus};

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub const OWNER_SETTING: &str = "keld.owner";
 
 /// The record header that names the principal who wrote a pipe's record. The broker's
-/// `pipe_writer.rs` sets it and the other `keld.writer.*` headers, after it has removed any that
+/// `pipe_owner_headers.rs` sets it and the other `keld.writer.*` headers, after it has removed any that
 /// the client sent.
 const PRINCIPAL_HEADER: &[u8] = b"keld.writer.principal";
 const HOST_HEADER: &[u8] = b"keld.writer.host";

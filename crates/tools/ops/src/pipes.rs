@@ -19,11 +19,11 @@ use serde::Serialize;
 
 pub use self::config_store::{PipeRefusal, Pipes};
 pub use self::connector_forms::{ConnectorForm, connector_forms};
-pub use self::test_with_sample::{SampleTest, test_sample};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,
 };
+pub use self::test_with_sample::{SampleTest, test_sample};
 pub use self::transform_preview::{Trace, TraceOutcome, TraceStep, trace};
 pub use self::validation::{FieldError, NewPipe, keep_secrets, redact_pair, validate};
 use crate::command_error::Failure;

@@ -2,7 +2,6 @@
 //!
 //! Each step uses only the results of earlier steps, so the components have no reference cycles.
 
-use crate::restore_catalog::{Catalog, CatalogParts};
 use crate::common::broker_client::BrokerClient;
 use crate::common::fatal_error::Failure;
 use crate::common::log_rate_limit::LogRateLimiter;
@@ -42,6 +41,7 @@ use crate::request_handling::apis::shares::SharesApi;
 use crate::request_handling::apis::transactions::TransactionsApi;
 use crate::request_handling::apis::{APIS, Apis};
 use crate::request_handling::dispatch::Dispatch;
+use crate::restore_catalog::{Catalog, CatalogParts};
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::tiering::manager::TieringManager;

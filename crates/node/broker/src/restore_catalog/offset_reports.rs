@@ -2,8 +2,8 @@
 //! first reports the offsets of its partitions and groups, then the transaction commits that it
 //! coordinated.
 
-use super::compacted_log_copier::Copier;
 use super::cluster_description::storage_of;
+use super::compacted_log_copier::Copier;
 use super::parts::CatalogParts;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_catalog::{

@@ -7,9 +7,9 @@
 //! partition.
 
 use super::compacted_log_copier;
-use super::segment_listing::{ListedSegment, Listing};
 use super::objects::read;
 use super::parts::{CatalogParts, cluster_problem};
+use super::segment_listing::{ListedSegment, Listing};
 use bytes::{Bytes, BytesMut};
 use keld_catalog::{Problem, generation_for, generations, keys};
 use keld_links::Origins;
@@ -127,7 +127,8 @@ impl Replay<'_> {
     async fn restore_copy(&self, topic: TopicId, range: Range<Offset>) -> Result<(), Problem> {
         let (store, key) =
             (self.parts.store(), (topic.into(), self.partition.id().partition.get()));
-        let (directory, all) = (keys::copies(key), generations(compacted_log_copier::list(store, key).await?));
+        let (directory, all) =
+            (keys::copies(key), generations(compacted_log_copier::list(store, key).await?));
         let generation = generation_for(&all, range.end.get()).ok_or_else(|| {
             lost(format!(
                 "{} has no copy that reaches offset {}",

@@ -1,11 +1,11 @@
 //! Plans a restore from the store alone. Planning changes nothing.
 
+use super::catalog_selection::{self, Selection, unreadable};
 use super::cluster_description;
 use super::jobs::Progress;
 use super::objects::{read_version, store_problem};
 use super::parts::{CatalogParts, overrides};
 use super::restorable_offsets::{Survey, SurveyRequest};
-use super::catalog_selection::{self, Selection, unreadable};
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
     Configs, Cut, GroupOffsets, Id, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest,
@@ -156,7 +156,9 @@ impl<'a> Planner<'a> {
         let target = match (self.image.topic(&name), &earlier) {
             (None, _) => Target::Absent,
             (Some(_), None) => Target::Exists,
-            (Some(_), Some(_)) if cluster_description::is_restoring(&self.image, &name) => Target::Restoring,
+            (Some(_), Some(_)) if cluster_description::is_restoring(&self.image, &name) => {
+                Target::Restoring
+            }
             (Some(_), Some(_)) => Target::Restored,
         };
         Ok(Draft { entry, name, origins, target, earlier, surveys: Vec::new() })

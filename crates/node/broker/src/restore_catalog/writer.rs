@@ -115,8 +115,10 @@ impl Writer {
                     () = clock.sleep_until(due) => break,
                     _ = published.changed() => {}
                 }
-                let metadata =
-                    cluster_description::metadata(&self.parts.node_context, &self.parts.node_context.image());
+                let metadata = cluster_description::metadata(
+                    &self.parts.node_context,
+                    &self.parts.node_context.image(),
+                );
                 let is_purged = self.parts.node_context.config().topics.purged_ids != purged;
                 if is_purged || self.state.lock().await.described != Some(metadata) {
                     break;
@@ -311,7 +313,8 @@ impl Writer {
         let deleted: Vec<DeletedTopic> =
             candidates.filter(|it| !is_copied.contains(&it.id)).collect();
         let is_in_use = |id: Id| {
-            let restoring = image.topic_ids.keys().filter(|it| cluster_description::is_restoring(image, it));
+            let restoring =
+                image.topic_ids.keys().filter(|it| cluster_description::is_restoring(image, it));
             let mut origins = restoring.flat_map(|name| Origins::of(overrides(image, name)).0);
             origins.any(|origin| origin.id == id.topic_id())
         };

@@ -7,11 +7,11 @@
 use super::deletion::Deleter;
 use super::faults::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata_follower::MetadataFollower;
+use super::obsolete_segments::Sweeper;
 use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
 use super::replica_view::topic_config;
 use super::storage::RemoteStorage;
 use super::store::PrefixOwner;
-use super::obsolete_segments::Sweeper;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, LoadedDelta};

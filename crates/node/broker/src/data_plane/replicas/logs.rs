@@ -5,9 +5,9 @@
 //! metadata log's.
 
 mod deleted_topics;
-mod undelete_state;
 mod opening;
 pub(crate) mod placement;
+mod undelete_state;
 
 pub use opening::LogsError;
 

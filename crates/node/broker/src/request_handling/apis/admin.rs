@@ -26,7 +26,6 @@ pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 
-use crate::restore_catalog::Catalog;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;
@@ -34,6 +33,7 @@ use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::links::Links;
 use crate::network::quotas::Quotas;
 use crate::observability::diagnostics::Diagnostics;
+use crate::restore_catalog::Catalog;
 use keld_controller::{ApiError, Reply as ControllerReply};
 use keld_quorum::QuorumHandle;
 use keld_types::ErrorCode;

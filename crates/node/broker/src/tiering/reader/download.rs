@@ -5,8 +5,8 @@
 
 use super::chunk::{BatchTable, Chunk, ChunkData};
 use super::error::ReadFault;
-use super::local_store_reads;
 use super::layout::Layout;
+use super::local_store_reads;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
 use crate::tiering::storage::RemoteStorage;
