@@ -522,7 +522,11 @@ impl Parser {
 
 fn part(word: &str) -> Result<Part, String> {
     let (name, rest) = word.split_at(word.find(['.', '[']).unwrap_or(word.len()));
-    let json = |is_of_key| Ok(Part::Json { is_of_key, path: JsonPath::parse(rest)? });
+    let json = |is_of_key| {
+        JsonPath::parse(rest)
+            .map(|path| Part::Json { is_of_key, path })
+            .map_err(|error| error.to_string())
+    };
     match (name, rest.is_empty()) {
         ("key", true) => Ok(Part::Key),
         ("value", true) => Ok(Part::Value),

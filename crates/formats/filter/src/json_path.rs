@@ -19,13 +19,32 @@ enum Segment {
 /// number of candidate names that a lookup tries.
 const SEGMENTS_MAX: usize = 16;
 
+/// The reason why a JSON path cannot be parsed, or a value cannot be stored at it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum JsonPathError {
+    /// The given text is not a JSON path.
+    #[error("invalid path `{0}`: expected .name or [0]")]
+    Syntax(String),
+    /// The given path has too many field names and array indexes.
+    #[error("`{0}` has more than {SEGMENTS_MAX} segments")]
+    TooLong(String),
+    /// The JSON path leads through a value of the wrong type, or past the end of an array.
+    #[error("cannot set {segment}: {reason}")]
+    Blocked {
+        /// The field name or array index that cannot be set, as it is written in a path.
+        segment: String,
+        /// Why the field or array item cannot be set.
+        reason: &'static str,
+    },
+}
+
 impl JsonPath {
     /// Parses a JSON path of dotted field names and array indexes.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, JsonPathError> {
         let mut steps = Vec::new();
         let mut rest = text;
         while !rest.is_empty() {
-            let wrong = || format!("invalid path `{text}`: expected .name or [0]");
+            let wrong = || JsonPathError::Syntax(text.to_owned());
             if let Some(item) = rest.strip_prefix('[') {
                 let (index, after) = item.split_once(']').ok_or_else(wrong)?;
                 steps.push(Segment::Item(index.parse().map_err(|_| wrong())?));
@@ -42,7 +61,7 @@ impl JsonPath {
             }
         }
         if steps.len() > SEGMENTS_MAX {
-            return Err(format!("`{text}` has more than {SEGMENTS_MAX} segments"));
+            return Err(JsonPathError::TooLong(text.to_owned()));
         }
         Ok(Self(steps))
     }
@@ -66,7 +85,7 @@ impl JsonPath {
     }
 
     /// Moves the value at this path from `from` to the same path in `to`.
-    pub fn move_to(&self, from: &mut Value, to: &mut Value) -> Result<(), String> {
+    pub fn move_to(&self, from: &mut Value, to: &mut Value) -> Result<(), JsonPathError> {
         let Some(steps) = located(from, &self.0) else { return Ok(()) };
         let exact = Self(steps);
         exact.take(from).map_or(Ok(()), |taken| exact.put(to, taken))
@@ -85,10 +104,10 @@ impl JsonPath {
 
     /// Stores `new` at this path in `value`, creating missing objects. Fails if the path leads
     /// through a value of the wrong type or past the end of an array.
-    pub fn put(&self, value: &mut Value, new: Value) -> Result<(), String> {
+    pub fn put(&self, value: &mut Value, new: Value) -> Result<(), JsonPathError> {
         let mut place = value;
         for step in &self.0 {
-            let in_the_way = |kind: &str| format!("cannot set {}: {kind}", shown(step));
+            let in_the_way = |reason| JsonPathError::Blocked { segment: shown(step), reason };
             if place.is_null() && matches!(step, Segment::Field(_)) {
                 *place = Map::new().into();
             }
@@ -203,7 +222,7 @@ mod tests {
         let mut value = json!({ "a": 1 });
         path(".b.c").put(&mut value, json!(2)).expect("made");
         assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
-        let refused = path(".a.b").put(&mut value, json!(2)).expect_err("in the way");
+        let refused = path(".a.b").put(&mut value, json!(2)).expect_err("in the way").to_string();
         assert!(refused.contains("cannot set .b"), "{refused}");
         assert!(path(".b[0]").put(&mut value, json!(2)).is_err());
         assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));

@@ -10,5 +10,5 @@ mod search;
 
 pub use batch_filter::BatchFilter;
 pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
-pub use json_path::JsonPath;
+pub use json_path::{JsonPath, JsonPathError};
 pub use search::{BatchScan, Search};

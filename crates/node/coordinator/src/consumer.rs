@@ -39,8 +39,8 @@ use crate::assignor::{Assignment, Assignor};
 use keld_types::{MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::{Member, MemberState};
 use member_index::Index;
-pub use regex_subscription::NameRegex;
 use regex_subscription::Pattern;
+pub use regex_subscription::{InvalidRegex, NameRegex};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

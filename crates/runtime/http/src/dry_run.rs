@@ -28,14 +28,18 @@ pub fn is_dry_run_flag(name: &str) -> bool {
         || is_near(&name, "dryrun")
 }
 
+/// The error for a dry run flag whose value is not a boolean.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("`{name}` must be true or false, not {value}; nothing was changed")]
+pub struct InvalidDryRunFlag {
+    name: String,
+    value: Value,
+}
+
 /// Whether the query string or a top-level field of the body asks for a dry run.
 ///
 /// If the flag occurs several times, one `true` is enough. A query parameter without a value is `true`.
-///
-/// # Errors
-///
-/// Returns a message for the client if the value of a flag is not a boolean.
-pub fn is_dry_run(query: &str, body: &[u8]) -> Result<bool, String> {
+pub fn is_dry_run(query: &str, body: &[u8]) -> Result<bool, InvalidDryRunFlag> {
     let mut flags = form_flags(query);
     let body = body.strip_prefix(&UTF_8_MARK).unwrap_or(body).trim_ascii_start();
     if body.starts_with(b"{") {
@@ -48,7 +52,7 @@ pub fn is_dry_run(query: &str, body: &[u8]) -> Result<bool, String> {
     flags.into_iter().try_fold(false, |found, (name, value)| match value {
         Value::Bool(is_set) => Ok(found || is_set),
         Value::Null => Ok(found),
-        other => Err(format!("`{name}` must be true or false, not {other}; nothing was changed")),
+        value => Err(InvalidDryRunFlag { name, value }),
     })
 }
 
@@ -130,7 +134,7 @@ mod tests {
     fn a_value_that_is_not_a_boolean_is_an_error() {
         for value in [r#""true""#, r#""false""#, r#""""#, "1", "0", "[]", "True"] {
             let body = format!(r#"{{"validate_only":{value}}}"#);
-            let error = is_dry_run("", body.as_bytes()).expect_err(value);
+            let error = is_dry_run("", body.as_bytes()).expect_err(value).to_string();
             assert!(error.starts_with("`validate_only` must be true or false"), "{error}");
         }
         assert!(is_dry_run("dry_run=yes", b"").is_err());

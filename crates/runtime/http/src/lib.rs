@@ -14,7 +14,7 @@ mod serve;
 mod url;
 
 pub use body::{BodyError, read_body};
-pub use dry_run::{DRY_RUN_UNSUPPORTED, is_dry_run, is_dry_run_flag};
+pub use dry_run::{DRY_RUN_UNSUPPORTED, InvalidDryRunFlag, is_dry_run, is_dry_run_flag};
 pub use node_routes::{METRICS_RULE, NODE_ROUTES, NodeRoute};
 pub use peer::Peer;
 pub use responses::{OPEN_METRICS_TYPE, readiness};

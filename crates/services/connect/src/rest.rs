@@ -129,7 +129,9 @@ async fn checked_body(head: &Parts, handler: Handler, body: Body) -> Result<Vec<
     let body = body.map_err(|error| RestError::invalid(error.to_string()))?;
     let is_read_only = head.method == Method::GET || handler == Handler::Validate;
     let query = head.uri.query().unwrap_or_default();
-    if !is_read_only && is_dry_run(query, &body).map_err(RestError::invalid)? {
+    if !is_read_only
+        && is_dry_run(query, &body).map_err(|error| RestError::invalid(error.to_string()))?
+    {
         return Err(RestError::invalid(DRY_RUN_UNSUPPORTED));
     }
     Ok(body)

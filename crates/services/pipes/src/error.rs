@@ -198,7 +198,7 @@ pub enum RecordError {
     /// A transform cannot set a nested field, because a value on the path to it has the wrong JSON
     /// type.
     #[error("{0}")]
-    Path(String),
+    Path(keld_filter::JsonPathError),
     /// The expression of `compute` fails on the record's values.
     #[error("cannot compute the field: {0}")]
     Compute(String),

@@ -295,7 +295,7 @@ fn path(word: &str, wrong: &str) -> Result<JsonPath, String> {
     if !word.starts_with('.') {
         return Err(wrong.to_owned());
     }
-    JsonPath::parse(word.trim_end_matches(','))
+    JsonPath::parse(word.trim_end_matches(',')).map_err(|error| error.to_string())
 }
 
 /// Parses the arguments of an `enrich` transform: `TOPIC by .key as .field [or fail]`.

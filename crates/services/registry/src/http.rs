@@ -121,7 +121,10 @@ async fn read(head: &Parts, path: Vec<String>, body: Body) -> Result<ApiRequest,
     let is_read_only =
         head.method == Method::GET || path.first().is_some_and(|first| first == "compatibility");
     let invalid = |message: String| RegistryError::new(RegistryErrorKind::BadRequest, message);
-    if !is_read_only && is_dry_run(head.uri.query().unwrap_or_default(), &body).map_err(invalid)? {
+    if !is_read_only
+        && is_dry_run(head.uri.query().unwrap_or_default(), &body)
+            .map_err(|error| invalid(error.to_string()))?
+    {
         return Err(invalid(DRY_RUN_UNSUPPORTED.to_owned()));
     }
     Ok(ApiRequest { method: head.method.to_string(), path, query, body })

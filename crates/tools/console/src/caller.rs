@@ -71,7 +71,9 @@ pub(crate) async fn read_params(
     // Like every switch of a call, `dry_run` may also be the string "true" or "false".
     let is_switch = params.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
     let body: &[u8] = if has_dry_run && is_switch { &[] } else { &bytes };
-    if is_dry_run(head.uri.query().unwrap_or_default(), body).map_err(HttpError::bad_request)? {
+    if is_dry_run(head.uri.query().unwrap_or_default(), body)
+        .map_err(|error| HttpError::bad_request(error.to_string()))?
+    {
         if !has_dry_run {
             return Err(HttpError::bad_request(DRY_RUN_UNSUPPORTED));
         }

@@ -93,23 +93,39 @@ pub struct Line {
     pub record: ProducerRecord,
 }
 
+/// The reason why a line of JSON does not describe a record.
+#[derive(Debug, thiserror::Error)]
+pub enum LineError {
+    /// The line is not valid JSON.
+    #[error("invalid JSON: {0}")]
+    Syntax(serde_json::Error),
+    /// The line holds the described JSON value instead of an object.
+    #[error("expected a JSON object, found {0}")]
+    NotAnObject(String),
+    /// A field of the record is missing or invalid, as the text explains.
+    #[error("{0}")]
+    Field(String),
+}
+
 /// Parses one line of JSON into a record addressed to `topic`.
-pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, String> {
-    let object = match serde_json::from_slice(line) {
-        Ok(Value::Object(object)) => object,
-        Ok(other) => return Err(format!("expected a JSON object, found {}", shown(&other))),
-        Err(error) => return Err(format!("invalid JSON: {error}")),
-    };
+pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, LineError> {
+    match serde_json::from_slice(line).map_err(LineError::Syntax)? {
+        Value::Object(object) => from_fields(&object, topic).map_err(LineError::Field),
+        other => Err(LineError::NotAnObject(shown(&other).to_string())),
+    }
+}
+
+fn from_fields(object: &serde_json::Map<String, Value>, topic: &TopicName) -> Result<Line, String> {
     let mut record = ProducerRecord::new(topic.clone(), Bytes::new());
-    record.key = get(&object, "key")?.flatten();
-    record.value = get(&object, "value")?.ok_or("`value` is missing; use null for a tombstone")?;
-    record.timestamp = number(&object, "timestamp")?.filter(|timestamp| *timestamp >= 0);
+    record.key = get(object, "key")?.flatten();
+    record.value = get(object, "value")?.ok_or("`value` is missing; use null for a tombstone")?;
+    record.timestamp = number(object, "timestamp")?.filter(|timestamp| *timestamp >= 0);
     record.headers = match object.get("headers") {
         None | Some(Value::Null) => Vec::new(),
         Some(Value::Array(headers)) => headers.iter().map(header).collect::<Result<_, _>>()?,
         Some(other) => return Err(format!("`headers` must be a list, found {}", shown(other))),
     };
-    let partition = number(&object, "partition")?;
+    let partition = number(object, "partition")?;
     let partition = partition
         .map(|index| i32::try_from(index).map_err(|_| format!("there is no partition {index}")))
         .transpose()?;

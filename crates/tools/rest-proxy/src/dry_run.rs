@@ -12,7 +12,8 @@ pub(crate) fn is_validate_only(operation: &Operation, query: &str, body: &[u8]) 
     if operation.is_read_only() {
         return Ok(false);
     }
-    let is_requested = is_dry_run(query, body).map_err(RestError::bad_request)?;
+    let is_requested =
+        is_dry_run(query, body).map_err(|error| RestError::bad_request(error.to_string()))?;
     if !operation.has_dry_run() {
         return if is_requested {
             Err(RestError::bad_request(DRY_RUN_UNSUPPORTED))

@@ -88,10 +88,15 @@ fn automaton(text: &str, is_unicode: bool) -> Result<DFA, String> {
     builder.build(text).map_err(|error| error.to_string())
 }
 
+/// The error for a regex that has a syntax error or is too large.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidRegex(String);
+
 impl NameRegex {
     /// Compiles a regex for arbitrary Unicode names, or returns the reason it is invalid.
-    pub fn new(pattern: &str) -> Result<Self, String> {
-        compile_as(pattern, &[true])
+    pub fn new(pattern: &str) -> Result<Self, InvalidRegex> {
+        compile_as(pattern, &[true]).map_err(InvalidRegex)
     }
 
     /// Whether the regex matches the whole of `name`. Always `false` once matching has been

@@ -136,7 +136,7 @@ impl<'a> Parser<'a> {
             path.push_str(plain);
             match if plain.ends_with('.') { self.quoted()? } else { None } {
                 Some(name) => path.push_str(name),
-                None => return JsonPath::parse(&path),
+                None => return JsonPath::parse(&path).map_err(|error| error.to_string()),
             }
         }
     }

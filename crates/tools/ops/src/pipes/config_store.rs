@@ -59,12 +59,17 @@ impl Pipes {
 
     /// Parses the sample input `bytes` into items, as the source connector of `pipe` would.
     /// `now_ns` is the current time in nanoseconds.
-    pub fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+    pub fn sample(
+        &self,
+        pipe: &Pipe,
+        bytes: &[u8],
+        now_ns: i64,
+    ) -> Result<Vec<Item>, keld_connect::PreviewError> {
         keld_connect::sample(pipe, bytes, now_ns)
     }
 
     /// Loads the current contents of the lookup topics that a pipe's transforms use.
-    pub async fn latest(&self, pipe: &Pipe) -> Result<LookupTables, String> {
+    pub async fn latest(&self, pipe: &Pipe) -> Result<LookupTables, keld_connect::PreviewError> {
         keld_connect::latest(&self.client, pipe).await
     }
 

@@ -93,7 +93,7 @@ pub async fn test_sample(
     if items.is_empty() {
         return Err(Failure::failed("there are no records to test").with_hint("enter a sample"));
     }
-    let latest = pipes.latest(&pipe).await.map_err(Failure::failed)?;
+    let latest = pipes.latest(&pipe).await.map_err(|error| Failure::failed(error.to_string()))?;
     let work = move || {
         let sampled = items.len();
         let trace = |item| trace_within(&pipe, &classes, &latest, item, RECORD_BYTES_MAX);

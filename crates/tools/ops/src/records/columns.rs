@@ -38,7 +38,7 @@ impl FromStr for Column {
 
     fn from_str(name: &str) -> Result<Self, InvalidColumn> {
         let is_path = |text: &&str| text.starts_with(['.', '[']);
-        let path = |text| JsonPath::parse(text).map_err(InvalidColumn);
+        let path = |text| JsonPath::parse(text).map_err(|error| InvalidColumn(error.to_string()));
         let part = if name == "value" {
             RecordPart::Value
         } else if is_path(&name) {

@@ -37,7 +37,8 @@ pub async fn write_record(
     encoding: SchemaEncoding,
 ) -> Result<WrittenRecord, Failure> {
     let topic = topic_name(topic)?;
-    let read = json_record::read(line, &topic).map_err(Failure::usage)?;
+    let read =
+        json_record::read(line, &topic).map_err(|error| Failure::usage(error.to_string()))?;
     let mut record = read.record;
     record.partition = read.partition;
     let parts =

@@ -49,7 +49,7 @@ async fn latest(env: &Env, args: &TestArgs, pipe: &Pipe) -> Result<LookupTables,
         let admin = args.connect.admin(env)?;
         let latest = Pipes::of(&admin).latest(pipe).await;
         let hint = "without a cluster, pass the lookup records with --records TOPIC=FILE";
-        return latest.map_err(|reason| Failure::failed(reason).with_hint(hint));
+        return latest.map_err(|error| Failure::failed(error.to_string()).with_hint(hint));
     }
     let mut latest = pipe.latest();
     if pipe.subject().is_some() {

@@ -77,7 +77,7 @@ impl<'a> Records<'a> {
 
     fn json(&mut self, line: &[u8]) -> Result<ProducerRecord, String> {
         let json_record::Line { topic, partition, mut record } =
-            json_record::read(line, &self.template.topic)?;
+            json_record::read(line, &self.template.topic).map_err(|error| error.to_string())?;
         if let Some(topic) = topic {
             let origin = self.origin.get_or_insert_with(|| topic.clone());
             if *origin != topic {

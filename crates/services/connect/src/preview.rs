@@ -1,0 +1,45 @@
+//! Prepares the input for previewing a pipe without running it: sample records and lookup tables.
+
+use crate::{connector_types, lookup_table_loader};
+use keld_client::Client;
+use keld_pipes::{Item, LookupTables, Pipe, PipeDirection};
+
+/// The reason why the input for a pipe's preview cannot be prepared.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PreviewError {
+    /// A topic or schema that a transform looks values up in cannot be read, for the given reason.
+    #[error("{0}")]
+    LookupTable(String),
+    /// The pipe's source connector cannot parse the sample input, for the given reason.
+    #[error("{0}")]
+    Sample(String),
+    /// The pipe names a source connector that does not exist.
+    #[error("unknown source {0}")]
+    UnknownSource(String),
+}
+
+/// Loads the current lookup data for a pipe's `enrich` and `convert` transforms.
+pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, PreviewError> {
+    lookup_table_loader::latest(client, pipe).await.map_err(PreviewError::LookupTable)
+}
+
+/// Parses `bytes` as sample input for the pipe's source, and returns the records that the source
+/// would read at time `now_ns`. Does no I/O.
+pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, PreviewError> {
+    match &pipe.way {
+        PipeDirection::In { kind, options, .. } => match connector_types::source(kind) {
+            Some(source) => (source.sample)(options, bytes, now_ns).map_err(PreviewError::Sample),
+            None => Err(PreviewError::UnknownSource(kind.name.to_string())),
+        },
+        PipeDirection::Out { from, .. } => {
+            let topic = from.first().cloned().unwrap_or_default();
+            let values = keld_pipes::http_bodies::values(bytes)
+                .map_err(|error| PreviewError::Sample(error.into()))?;
+            let now_ms = now_ns.div_euclid(1_000_000);
+            Ok(values
+                .into_iter()
+                .map(|value| Item { topic: topic.clone(), ..Item::new(value, now_ms) })
+                .collect())
+        }
+    }
+}
