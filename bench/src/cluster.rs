@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use rustix::process::Signal;
 
 use crate::external_programs::Tools;
-use crate::node_identity::NodeIdentity;
+use crate::node_properties::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
 use crate::raw_driver::{Client, NodeAddress, NodeReplicas};
 use crate::server_process::{Server, now, pause};

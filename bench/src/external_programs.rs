@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 
-use crate::node_identity::NodeIdentity;
+use crate::node_properties::NodeIdentity;
 use crate::system_under_test::{Program, Subject};
 
 /// The paths of the programs that the benchmarks run, such as Keld, Kafka and the load clients.
@@ -47,7 +47,7 @@ impl Tools {
         if !folder.join("node.pem").exists() {
             let mut command = Command::new(&self.keld);
             command.args(["cert", "--host", "127.0.0.1", "--dir"]).arg(&folder);
-            crate::footprint_broker::complete(command)?;
+            crate::footprint_broker_process::complete(command)?;
         }
         Ok(folder)
     }

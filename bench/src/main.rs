@@ -4,21 +4,21 @@
 //! subcommands as child processes. The `scenario` module explains how the parts fit together.
 
 mod ack_timeline;
-mod admin;
+mod topic_admin;
 mod cluster;
 mod console_page_load;
 mod cpu_profile;
 mod duration_estimate;
 mod external_programs;
-mod footprint_broker;
+mod footprint_broker_process;
 mod fsync_strategies;
 mod http;
-mod machine_floor;
+mod latency_floor;
 mod machine_noise;
 mod measurement;
 mod metric;
 mod node_footprint;
-mod node_identity;
+mod node_properties;
 mod null_broker;
 mod prefault;
 mod procfs;

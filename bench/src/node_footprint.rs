@@ -12,7 +12,7 @@ use keld_env::os::free_port;
 use serde_json::json;
 
 use crate::Options;
-use crate::footprint_broker::{Broker, complete, now, pause, write_properties};
+use crate::footprint_broker_process::{Broker, complete, now, pause, write_properties};
 
 /// An arbitrary valid cluster ID.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";

@@ -458,7 +458,7 @@ fn topics_changed(
 #[cfg(test)]
 mod tests {
     use super::serve;
-    use crate::admin::Admin;
+    use crate::topic_admin::Admin;
     use crate::server_process::{now, pause};
     use clap::Parser as _;
     use keld_env::os::free_port;

@@ -19,7 +19,7 @@ mod schema_lookups;
 mod tiering;
 mod tls;
 mod workloads;
-mod write_probe;
+mod time_until_writable;
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -34,7 +34,7 @@ pub(crate) use client::{Client, first_acknowledged};
 pub(crate) use cluster_state::NodeReplicas;
 pub(crate) use groups::wait_for_groups;
 pub(crate) use requests::{CoordinatorKey, NewTopic, Replicas, record_batch};
-pub(crate) use write_probe::{NodeAddress, WriteProbe};
+pub(crate) use time_until_writable::{NodeAddress, WriteProbe};
 
 use crate::server_process::now;
 use event_loop::{Outcome, Plan};

@@ -10,7 +10,7 @@
 mod case_result;
 mod non_scenario_tables;
 mod plot;
-mod profiles;
+mod cpu_profiles;
 mod readme_tables;
 mod table;
 
@@ -93,7 +93,7 @@ fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(Strin
         (!tools.is_empty()).then(|| ("tools".to_owned(), non_scenario_tables::tools(&tools))),
     );
     blocks
-        .extend(json_lines(&directory.join(crate::cpu_profile::FILE))?.iter().map(profiles::block));
+        .extend(json_lines(&directory.join(crate::cpu_profile::FILE))?.iter().map(cpu_profiles::block));
     Ok(blocks)
 }
 

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::external_programs::Tools;
-use crate::node_identity::NodeIdentity;
+use crate::node_properties::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
 use crate::system_under_test::Program;
 

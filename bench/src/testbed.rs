@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use crate::admin::Admin;
+use crate::topic_admin::Admin;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::metric::Metrics;

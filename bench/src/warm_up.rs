@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::admin::Admin;
+use crate::topic_admin::Admin;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::scenario::Plan;

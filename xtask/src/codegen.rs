@@ -17,7 +17,7 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::schema::Message;
+use crate::message_schema_format::Message;
 
 const SCHEMAS: &str = "crates/formats/wire/schemas";
 const SOURCE: &str = "crates/formats/wire/src";

@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz [--minutes N] [--seed N]`: fuzzes every parser of untrusted input.
 //!
-//! It runs the `hostile` protocol tests and the `fuzz` tests of `cargo xtask test`, with more cases
+//! It runs the `malformed_input` protocol tests and the `fuzz` tests of `cargo xtask test`, with more cases
 //! and a new seed for each pass. It stops at the first failure and prints the seed and case. The
 //! last line reports the passes, the seeds and the CPU time excluding compilation.
 
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const CASES: &str = "100000";
 
 /// The fuzz tests to run, as pairs of a Cargo package and a test name filter.
-const TESTS: [[&str; 2]; 2] = [["keld-wire", "hostile::"], ["keld-testkit", "fuzz::"]];
+const TESTS: [[&str; 2]; 2] = [["keld-wire", "malformed_input::"], ["keld-testkit", "fuzz::"]];
 
 /// Packages to optimize for fuzzing. The normal test build leaves them unoptimized.
 const OPTIMIZED: [&str; 4] = ["keld-config", "keld-coordinator", "keld-pipes", "keld-testkit"];

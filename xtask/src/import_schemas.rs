@@ -13,7 +13,7 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use crate::schema::{Field, Message, Shared, Type, Versions};
+use crate::message_schema_format::{Field, Message, Shared, Type, Versions};
 
 /// The Kafka release whose message schemas are imported if the command line names no jar.
 const RELEASE: &str = "4.4.0";

@@ -48,17 +48,17 @@ const BROKER: [(&str, &[&str]); 14] = [
     (
         "security",
         &[
-            "store_placeholders",
-            "store_validation",
+            "keystore_placeholders",
+            "keystore_validation",
             "audit",
             "authentication",
             "authorizer",
-            "http_backend",
+            "http_access_provider",
         ],
     ),
-    ("network", &["listeners", "quotas", "context", "request_metrics", "reply"]),
+    ("network", &["listeners", "quotas", "request_context", "request_metrics", "reply"]),
     ("controller_client", &[]),
-    ("data_plane", &["schemas", "replicas"]),
+    ("data_plane", &["schema_validation_settings", "replicas"]),
     ("tiering", &[]),
     ("coordinators", &["coordinator_runtime", "share_state", "shares", "transactions"]),
     ("links", &[]),
@@ -66,13 +66,13 @@ const BROKER: [(&str, &[&str]); 14] = [
     ("membership", &[]),
     ("observability", &["consumer_lag", "diagnostics", "metrics"]),
     ("request_handling", &["authorization", "apis", "dispatch"]),
-    ("node", &["maintenance", "undelete", "publisher", "wiring"]),
+    ("node", &["maintenance", "undelete", "metadata_publisher", "wiring"]),
     ("", &[]),
 ];
 
 /// The only files of the broker crate that may implement methods on `Node`. The check of the module
 /// dependency order treats them as the `node` module itself.
-const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observe.rs"];
+const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observability_hooks.rs"];
 
 /// The path of a Rust module as a list of names. The list is empty for the crate root.
 type Module = Vec<String>;
@@ -388,16 +388,16 @@ mod tests {
             texts.push((from, text));
             check_broker(&files(&texts)).len()
         };
-        assert_eq!(problems("links::source", "use crate::common::fatal_error::Failure;"), 0);
+        assert_eq!(problems("links::fetcher", "use crate::common::fatal_error::Failure;"), 0);
         assert_eq!(problems("common::fatal_error", "use super::topic_metrics::Traffic;"), 0);
-        assert_eq!(problems("node::observe", "use crate::node::Node; impl Node {}"), 0);
+        assert_eq!(problems("node::observability_hooks", "use crate::node::Node; impl Node {}"), 0);
         assert_eq!(problems("common::fatal_error", "use crate::links::Links;"), 1);
         assert_eq!(
             problems("common::topic_metrics", "use crate::common::fatal_error::Failure;"),
             1
         );
         assert_eq!(problems("common::topic_metrics", "use crate::common::Reexported;"), 1);
-        assert_eq!(problems("node::publisher", "use crate::node::Node;"), 1);
+        assert_eq!(problems("node::metadata_publisher", "use crate::node::Node;"), 1);
         assert_eq!(problems("links", "impl Node {}"), 1);
         assert_eq!((problems("unlisted", ""), problems("common::unlisted", "")), (1, 1));
     }

@@ -14,7 +14,7 @@ mod licenses;
 mod lint;
 mod package;
 mod scenarios;
-mod schema;
+mod message_schema_format;
 #[path = "../../crates/testing/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;

@@ -16,8 +16,8 @@ use std::process::Stdio;
 const DEFAULT: [&str; 7] = [
     "cluster::",
     "quorum::",
-    "ecosystem::",
-    "pipes::postgres_property::",
+    "ecosystem_applications::",
+    "pipes::postgres_random_round_trips::",
     "spark::",
     "security::overload::",
     "crash_recovery::",
@@ -190,8 +190,8 @@ mod tests {
     fn passes_and_filters_are_read() {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<String>>();
         assert_eq!(parsed(&[]).expect("reads"), (1, DEFAULT.to_vec()));
-        let given = words("--passes 5 cluster::pauses");
-        assert_eq!(parsed(&given).expect("reads"), (5, vec!["cluster::pauses"]));
+        let given = words("--passes 5 cluster::paused_nodes");
+        assert_eq!(parsed(&given).expect("reads"), (5, vec!["cluster::paused_nodes"]));
         for wrong in ["--passes", "--passes 0", "--passes x", "--pass 5"] {
             assert!(parsed(&words(wrong)).is_err(), "{wrong}");
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use keld_env::os::free_port;
 
-use crate::admin::Admin;
+use crate::topic_admin::Admin;
 use crate::console_page_load::BrowserSession;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};

@@ -6,7 +6,7 @@
 use super::admin::commit_offsets;
 use super::produce_workloads::{Java, Librdkafka, Raw};
 use super::replication::NODES;
-use crate::machine_floor;
+use crate::latency_floor;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::system_under_test::Subject;
@@ -118,7 +118,7 @@ fn with_floor(
         if subject == Subject::Kafka {
             return run(testbed, subject);
         }
-        let floor = machine_floor::measure(&testbed.tools().scratch)?;
+        let floor = latency_floor::measure(&testbed.tools().scratch)?;
         let mut metrics = run(testbed, subject)?;
         if let Some(rate) = metrics.get("requests_s").copied() {
             let floor_us = floor["round_trip_us"] + floor["synced_write_us"];

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use super::startup::rest;
 use super::support::{BATCH, left, put};
 use crate::metric::Metrics;
-use crate::node_identity::NodeIdentity;
+use crate::node_properties::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
 use crate::raw_driver::{Client, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};

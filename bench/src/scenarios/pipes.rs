@@ -17,8 +17,8 @@ use serde_json::Value;
 
 use self::database::Database;
 use super::support::{left, put};
-use crate::admin::Admin;
-use crate::footprint_broker::complete;
+use crate::topic_admin::Admin;
+use crate::footprint_broker_process::complete;
 use crate::http::{Connection, post};
 use crate::metric::Metrics;
 use crate::procfs::{Cpu, Footprint};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::admin::Admin;
+use crate::topic_admin::Admin;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::streams_app::{PARTITIONS, Task, WORDS};

@@ -18,7 +18,7 @@ use keld_ops::cluster::balancer::{
     self, Balancer, BalancerStatus, BrokerView, ClusterView, Event, LatencyHistogram, Observation,
     PartitionView,
 };
-use keld_ops::cluster::broker_marks::BrokerMarks;
+use keld_ops::cluster::drained_and_demoted::BrokerMarks;
 use keld_types::{BrokerId, Offset, TopicPartition};
 use tokio::sync::{Notify, watch};
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Command, CommandFactory, Parser};
 use clap_complete::{Shell, generate};
 
-use crate::output;
+use crate::command_output;
 
 /// Prints a shell completion script for keld's commands, options and values.
 #[derive(Debug, Parser)]
@@ -30,6 +30,6 @@ pub(crate) fn run(words: &[String], mut whole: Command) -> anyhow::Result<ExitCo
     let arguments = Arguments::parse_from(words);
     let mut script = Vec::new();
     generate(arguments.shell, &mut whole, "keld", &mut script);
-    output::print_result(String::from_utf8_lossy(&script))?;
+    command_output::print_result(String::from_utf8_lossy(&script))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -15,7 +15,7 @@ use clap::{CommandFactory as _, Parser};
 use keld_config::NodeConfig;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::output::print_status;
+use crate::command_output::print_status;
 
 /// The nodes' output file, named as by Kafka's scripts.
 const OUTPUT: &str = "kafkaServer.out";

@@ -8,9 +8,9 @@
 mod consumers;
 mod event;
 mod event_counts;
-mod input;
+mod input_logs;
 mod producers;
-mod report;
+mod live_view;
 mod shop;
 mod terminal_redraw;
 
@@ -31,13 +31,13 @@ use keld_types::TopicName;
 use consumers::{Group, reread};
 use event::Criticality;
 use event_counts::EventCounts;
-use input::Source;
+use input_logs::Source;
 use producers::{Line, Publisher};
-use report::{Report, Screen};
+use live_view::{Report, Screen};
 
 use crate::embedded_node::LocalNode;
 use crate::logging::{self, Captured};
-use crate::output::print_status;
+use crate::command_output::print_status;
 use crate::start;
 
 /// Partitions per topic: enough for both consumers to get a part of each topic.
@@ -157,8 +157,8 @@ enum Input {
 
 fn input(file: Option<&Path>, screen: &Screen) -> anyhow::Result<Input> {
     let files = match file {
-        Some(file) => input::named(file)?,
-        None => input::system_logs(Path::new("/var/log")),
+        Some(file) => input_logs::named(file)?,
+        None => input_logs::system_logs(Path::new("/var/log")),
     };
     if files.is_empty() {
         screen.line("No readable log files in /var/log: using Keld's own log instead.");
@@ -183,7 +183,7 @@ async fn run_demo(
     create_topics(&client, Criticality::ALL.map(Criticality::topic)).await?;
     let sources = match input {
         Input::Files(files) => files,
-        Input::OwnLog(captured) => vec![input::own_log(&captured)],
+        Input::OwnLog(captured) => vec![input_logs::own_log(&captured)],
         Input::Shop(_) => Vec::new(),
     };
     screen.sources(&sources);

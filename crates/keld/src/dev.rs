@@ -12,7 +12,7 @@ use keld_env::os::free_port;
 use crate::embedded_node::{LocalNode, data_directory};
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
 use crate::node_services::{self, Roles};
-use crate::output::print_status;
+use crate::command_output::print_status;
 use crate::{logging, start};
 
 /// The broker options that `keld dev --tiered-storage` sets to make segments upload quickly. With

@@ -18,7 +18,7 @@ use keld_env::os::free_port;
 use keld_env::{Address, Env, Monotonic};
 
 use crate::embedded_node::{NodePorts, properties};
-use crate::output::print_status;
+use crate::command_output::print_status;
 use crate::storage::format_for;
 
 /// The maximum size of a local cluster. More nodes on one machine would not demonstrate anything

@@ -18,7 +18,7 @@ mod logging;
 mod man_pages;
 mod node_services;
 mod otlp;
-mod output;
+mod command_output;
 mod pipe_authorizer;
 mod pipes;
 mod process_metrics;
@@ -34,7 +34,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-use output::print_result;
+use command_output::print_result;
 
 /// The global allocator is mimalloc, because it keeps freed memory for reuse by the next request.
 /// Page faults on fresh memory would cost more than the broker's own work on it.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context, ensure};
 
 use super::message::range;
-use crate::schema::{Message, Versions};
+use crate::message_schema_format::{Message, Versions};
 
 /// The request and response schemas of one Kafka API.
 pub(crate) struct Api<'a> {

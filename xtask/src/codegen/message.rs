@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context, ensure};
 
 use super::names;
-use crate::schema::{Field, Message, Type, Versions};
+use crate::message_schema_format::{Field, Message, Type, Versions};
 
 /// Generates the source code of the Rust module for one Kafka message schema.
 pub(crate) fn module(message: &Message) -> anyhow::Result<String> {

@@ -7,7 +7,7 @@ use super::Groups;
 use super::api::Api;
 use super::message::struct_name;
 use super::names;
-use crate::schema::Message;
+use crate::message_schema_format::Message;
 
 fn title(group: &str) -> &'static str {
     match group {
@@ -40,7 +40,7 @@ pub(crate) fn module(group: &str, messages: &[Message]) -> String {
 /// all of them.
 pub(crate) fn every(groups: &Groups) -> String {
     let mut out = "//! Every message by name, for tests that treat all alike.\n\n".to_owned();
-    out += "use crate::recode::{Recoder, recoder};\n\n/// Every message.\npub(crate) const EVERY: &[Recoder] = &[\n";
+    out += "use crate::type_erased_message::{Recoder, recoder};\n\n/// Every message.\npub(crate) const EVERY: &[Recoder] = &[\n";
     for (group, messages) in groups {
         for message in messages {
             let _ = writeln!(

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use super::Groups;
-use crate::schema::{Field, Message, Type, Versions};
+use crate::message_schema_format::{Field, Message, Type, Versions};
 
 /// A predicate that selects the record schemas that belong in one generated table.
 type Member = fn(&Message) -> bool;
@@ -60,7 +60,7 @@ fn is_share_state(message: &Message) -> bool {
 /// Generates `shapes.rs`, which lists the record schemas as tables that are available at runtime.
 pub(crate) fn shapes(groups: &Groups) -> String {
     let mut out = "//! The schemas of records as tables.\n\n\
-        use crate::VersionRange;\nuse crate::shape::{FieldShape, Kind, Shape};\n\n\
+        use crate::VersionRange;\nuse crate::json_decoding::{FieldShape, Kind, Shape};\n\n\
         const fn v(min: i16, max: i16) -> VersionRange {\nVersionRange::new(min, max)\n}\n\n\
         const fn f(name: &'static str, kind: Kind, min: i16, max: i16) -> FieldShape {\n\
         FieldShape::new(name, kind, VersionRange::new(min, max))\n}\n"

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 use super::super::support::{BATCH, BackgroundClient};
-use crate::admin::Admin;
+use crate::topic_admin::Admin;
 use crate::console_page_load::BrowserSession;
 use crate::metric::Metrics;
 use crate::server_process::{Server, now};

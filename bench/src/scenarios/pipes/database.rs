@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::ChildProcess;
-use crate::footprint_broker::complete;
+use crate::footprint_broker_process::complete;
 use crate::server_process::{now, pause};
 
 const PASSWORD: &str = "measured";

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::aiven_plugin::aiven_options;
 use super::mock_s3::MockS3;
-use crate::admin::Admin;
+use crate::topic_admin::Admin;
 use crate::external_programs::Tools;
 use crate::metric::Metrics;
 use crate::raw_driver::Client;

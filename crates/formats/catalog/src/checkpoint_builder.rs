@@ -6,7 +6,7 @@
 //! below a collected offset belongs to a reported commit, unless a coordinator moved, restarted or
 //! lost track of a marker.
 
-use crate::id::{Id, PartitionKey};
+use crate::stored_id::{Id, PartitionKey};
 use crate::offset_checkpoint::{Commit, GroupOffsets, Mark, PartitionMarks};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

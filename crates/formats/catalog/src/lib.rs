@@ -8,11 +8,11 @@
 mod checkpoint_builder;
 mod checksummed_json;
 mod compacted_topic_backup;
-mod id;
-pub mod keys;
-mod metadata;
+mod stored_id;
+pub mod object_keys;
+mod metadata_snapshot;
 mod offset_checkpoint;
-mod plan;
+mod restore_plan;
 mod query;
 mod restore_end_offsets;
 mod segment_selection;
@@ -20,14 +20,14 @@ mod segment_selection;
 pub use checkpoint_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
 pub use checksummed_json::{DecodeError, decode, encode};
 pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations};
-pub use id::{Id, PartitionKey};
-pub use metadata::{
+pub use stored_id::{Id, PartitionKey};
+pub use metadata_snapshot::{
     AclEntry, Configs, DeletedTopic, Metadata, Quota, Settings, Storage, TopicEntry,
 };
 pub use offset_checkpoint::{
     Commit, CommittedOffset, GroupOffsets, Mark, PartitionMark, PartitionMarks,
 };
-pub use plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
+pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
 pub use query::{AdoptionState, AdoptionStatus, CatalogQuery, CatalogResponse, Problem};
 pub use restore_end_offsets::{Cut, Limit, cut};
 pub use segment_selection::{StoredSegment, gaps, segment_chain};

@@ -1,7 +1,7 @@
 //! A mark is a checkpoint in the restore catalog. It holds the offsets of all partitions and groups
 //! at one time, and the transactions committed since the previous mark.
 
-use crate::id::{Id, PartitionKey};
+use crate::stored_id::{Id, PartitionKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

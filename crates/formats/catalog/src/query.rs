@@ -4,7 +4,7 @@
 //! returns the JSON of the response, split over the values of several entries.
 
 use crate::checkpoint_builder::{CommitsReport, JournalPosition, OffsetsReport};
-use crate::plan::{Plan, PlanRequest, Source};
+use crate::restore_plan::{Plan, PlanRequest, Source};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

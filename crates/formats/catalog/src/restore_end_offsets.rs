@@ -10,7 +10,7 @@
 //! one large transaction, which spans the offsets between the surrounding marks that list all
 //! commits.
 
-use crate::id::PartitionKey;
+use crate::stored_id::PartitionKey;
 use crate::offset_checkpoint::{CommittedOffset, GroupOffsets, Mark};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -140,8 +140,8 @@ pub enum LagTrend {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::query::DiagnosticsQuery;
-    use crate::response::DiagnosticsResponse;
+    use crate::describe_configs_query::DiagnosticsQuery;
+    use crate::query_response::DiagnosticsResponse;
 
     #[test]
     fn every_request_and_its_response_fit_in_a_protocol_string() {

@@ -9,8 +9,8 @@ mod consumer_lag;
 mod deleted_topics;
 mod metric_history;
 pub mod otlp;
-mod query;
-mod response;
+mod describe_configs_query;
+mod query_response;
 mod slow_requests;
 mod tiering;
 
@@ -23,8 +23,8 @@ pub use deleted_topics::{
     GraceStatus, KeptOffset, KeptReplica,
 };
 pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
-pub use query::{DiagnosticsQuery, Subject};
-pub use response::{
+pub use describe_configs_query::{DiagnosticsQuery, Subject};
+pub use query_response::{
     ClientProfile, DiagnosticsResponse, DiskProfile, LatencyMillis, PartitionProfile, Profile,
     QuotaProfile, SlowRequest, TopicSize,
 };

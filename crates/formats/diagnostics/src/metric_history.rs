@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use crate::query::Subject;
+use crate::describe_configs_query::Subject;
 
 /// The interval that one value of a metric history covers, in milliseconds.
 pub const MINUTE_MS: i64 = 60_000;

@@ -12,7 +12,7 @@ use keld_record::{BatchHeader, HEADER_LENGTH, RecordBatch};
 use keld_types::{Offset, TopicPartition};
 
 use crate::condition::RegexOptions;
-use crate::search::Search;
+use crate::record_search::Search;
 
 /// The limit on the total compiled size of a search's regular expressions, in bytes. Matching time
 /// per byte of input grows with that size.

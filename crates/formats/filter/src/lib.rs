@@ -6,9 +6,9 @@
 mod batch_filter;
 mod condition;
 mod json_path;
-mod search;
+mod record_search;
 
 pub use batch_filter::BatchFilter;
 pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
 pub use json_path::{JsonPath, JsonPathError};
-pub use search::{BatchScan, Search};
+pub use record_search::{BatchScan, Search};

@@ -10,7 +10,7 @@
 //! index  verdict  reason
 //! ```
 
-use crate::broker_report::field;
+use crate::broker_status_report::field;
 use std::collections::BTreeMap;
 
 /// Builds the pseudo config name with which a DescribeConfigs request asks a broker for a failback

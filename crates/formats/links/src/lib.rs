@@ -4,7 +4,7 @@
 //! The crate is sans-IO. The broker does the I/O (`crates/node/broker/src/links`), and the CLI
 //! reads the broker's reports.
 
-mod broker_report;
+mod broker_status_report;
 mod failback_check;
 mod leader_confirmation;
 mod log_checksums;
@@ -13,12 +13,12 @@ mod mirror_leader_epochs;
 mod mirror_options;
 mod name_filter;
 mod promotion;
-mod query;
+mod describe_configs_query;
 mod remote_segment_origins;
 mod status;
 mod topic_sync_plan;
 
-pub use broker_report::{
+pub use broker_status_report::{
     GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, status_option,
 };
 pub use failback_check::{History, history_option};
@@ -34,7 +34,7 @@ pub use mirror_options::{
 };
 pub use name_filter::NameFilter;
 pub use promotion::{Blocker, Promotion};
-pub use query::{LinkQuery, LinkResponse};
+pub use describe_configs_query::{LinkQuery, LinkResponse};
 pub use remote_segment_origins::{Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK};
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
 pub use topic_sync_plan::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

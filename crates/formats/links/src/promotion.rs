@@ -8,7 +8,7 @@
 //! 2. Topics, their settings and group offsets were synced after that, without a problem.
 //! 3. The source confirmed every end offset again after that.
 
-use crate::broker_report::{GroupProblem, LinkState, PartitionReport, ProblemKind};
+use crate::broker_status_report::{GroupProblem, LinkState, PartitionReport, ProblemKind};
 use crate::status::LinkStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -227,7 +227,7 @@ impl Promotion {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker_report::{Report, TopicProblem};
+    use crate::broker_status_report::{Report, TopicProblem};
     use crate::status::tests::{complete, link, merged};
 
     /// Simulates `keld link promote` for the topics `named`, which sees the link `statuses` one

@@ -3,7 +3,7 @@
 //! Every partition of every mirror appears in it. A partition that no broker reports has unknown lag,
 //! and so has every total that includes it.
 
-use crate::broker_report::{
+use crate::broker_status_report::{
     GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem,
 };
 use keld_types::{BrokerId, InjectedBug};

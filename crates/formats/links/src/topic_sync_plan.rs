@@ -1,6 +1,6 @@
 //! Plans a link's topic sync: which mirrors to create or grow, and which cannot be mirrored.
 
-use crate::broker_report::{ProblemKind, TopicProblem};
+use crate::broker_status_report::{ProblemKind, TopicProblem};
 use crate::mirror_leader_epochs::epoch_above;
 use crate::name_filter::NameFilter;
 use keld_types::{LeaderEpoch, TopicId, TopicName};

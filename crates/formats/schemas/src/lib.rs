@@ -8,12 +8,12 @@ pub mod avro;
 mod compatibility;
 pub mod json;
 pub mod json_schema;
-mod payload;
+mod confluent_payload;
 pub mod protobuf;
 mod tags;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
-pub use payload::message_indexes;
+pub use confluent_payload::message_indexes;
 pub use tags::{TagChange, Tagged};
 
 use avro::AvroSchema;

@@ -6,22 +6,22 @@
 mod codec;
 mod error;
 mod manifest;
-mod record;
+mod metadata_record;
 mod segment;
 mod segment_index;
-mod state;
+mod metadata_state;
 mod store_ownership_marker;
 mod upload_and_retention;
 
 pub use error::FormatError;
 pub use manifest::{Chunk, IndexKind, Manifest, SegmentIndexes};
-pub use record::{
+pub use metadata_record::{
     METADATA_TOPIC, MetadataRecord, PartitionDeleteState, SegmentUpdate, adoption_records,
     metadata_partition,
 };
 pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, parse_directory};
 pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};
-pub use state::{MetadataState, PartitionEntry};
+pub use metadata_state::{MetadataState, PartitionEntry};
 pub use store_ownership_marker::{ClusterMarker, MARKER_KEY};
 pub use upload_and_retention::{LocalSegment, Planner, Policy, Replica, Usage};
 

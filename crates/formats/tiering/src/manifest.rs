@@ -19,7 +19,7 @@ use self::json::{
 };
 use crate::codec::{Reader, crc32c};
 use crate::error::{FormatError, malformed};
-use crate::record::checked;
+use crate::metadata_record::checked;
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 
 /// The maximum decompressed size of a manifest's list of chunk sizes, as in Aiven's tiered storage

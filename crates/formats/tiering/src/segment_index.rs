@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use keld_types::{LeaderEpoch, Offset, Uuid};
 
-use crate::record::SegmentUpdate;
+use crate::metadata_record::SegmentUpdate;
 use crate::segment::{RemoteSegment, SegmentState};
 
 /// A replica's leader epoch history.

@@ -15,7 +15,7 @@ mod isolation;
 mod newtype;
 mod offset;
 mod principal;
-mod spelling;
+mod did_you_mean;
 mod topic;
 mod uuid;
 
@@ -30,7 +30,7 @@ pub use injected_bug::InjectedBug;
 pub use isolation::IsolationLevel;
 pub use offset::Offset;
 pub use principal::{AuthMethod, Principal};
-pub use spelling::nearest;
+pub use did_you_mean::nearest;
 pub use topic::{
     InvalidTopicName, PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPartition,
 };

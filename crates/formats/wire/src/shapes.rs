@@ -2,7 +2,7 @@
 //! The schemas of records as tables.
 
 use crate::VersionRange;
-use crate::shape::{FieldShape, Kind, Shape};
+use crate::json_decoding::{FieldShape, Kind, Shape};
 
 const fn v(min: i16, max: i16) -> VersionRange {
     VersionRange::new(min, max)

@@ -12,7 +12,7 @@ use keld_types::{RequiredAcks, TopicName};
 
 use super::event::{Criticality, Event};
 use super::event_counts::EventCounts;
-use super::input::Source;
+use super::input_logs::Source;
 
 /// The maximum number of records awaiting an ack. The producers' buffer memory also limits that
 /// number.

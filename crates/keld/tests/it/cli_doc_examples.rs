@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::tasks::do_all;
+use crate::cli_doc_tasks::do_all;
 use crate::{Dev, KELD, WITH_RIGHTS, free_port, keld, text};
 
 fn of_tree(path: &str) -> String {

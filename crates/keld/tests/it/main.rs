@@ -5,7 +5,7 @@ mod backup_restore;
 mod cli_doc_examples;
 mod container;
 mod demo;
-mod drop_in;
+mod drop_in_replacement;
 mod exit_behavior;
 mod guides;
 mod input_validation;
@@ -17,7 +17,7 @@ mod no_side_effects;
 mod operations_docs;
 mod record_search;
 mod redrive;
-mod tasks;
+mod cli_doc_tasks;
 mod topics;
 mod user_errors;
 
@@ -33,7 +33,7 @@ pub(crate) const KELD: &str = env!("CARGO_BIN_EXE_keld");
 
 pub(crate) fn keld(arguments: &[&str]) -> Output {
     let mut command = Command::new(KELD);
-    command.args(arguments).env(tasks::FREE_MIN, "0").stdin(Stdio::null());
+    command.args(arguments).env(cli_doc_tasks::FREE_MIN, "0").stdin(Stdio::null());
     command.output().expect("keld runs")
 }
 

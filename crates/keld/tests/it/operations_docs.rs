@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::tasks::FREE_MIN;
+use crate::cli_doc_tasks::FREE_MIN;
 use crate::{KELD, free_port, text};
 
 /// How long, in seconds, the retry loops in a manual page's shell examples may run.

@@ -1,4 +1,4 @@
 //! The partition replicas that this node stores, and the schema rules for their records.
 
 pub(crate) mod replicas;
-pub(crate) mod schemas;
+pub(crate) mod schema_validation_settings;

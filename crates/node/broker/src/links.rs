@@ -12,16 +12,16 @@ mod divergence_check;
 mod fetcher;
 mod link;
 mod log_checksums;
-mod log_reads;
+mod local_replica_reads;
 mod main_task;
 mod mirror_topic_configs;
 mod offset_sync;
 mod partition_fetch_state;
-mod reporting;
-mod source;
+mod status_report;
+mod source_cluster_requests;
 mod topic_sync;
 
-pub(crate) use reporting::{FailoverStats, MirrorStats};
+pub(crate) use status_report::{FailoverStats, MirrorStats};
 
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
@@ -212,7 +212,7 @@ impl Links {
     /// link.
     pub(crate) fn report(&self, link: &str) -> Option<Vec<Report>> {
         let found = self.state().links.get(link).cloned()?;
-        let mut report = reporting::report(&self.shared, &found);
+        let mut report = status_report::report(&self.shared, &found);
         let now = self.shared.node_context.env.clock.monotonic();
         let state = self.state();
         let own = state.failovers.iter().filter(|((name, _), _)| name == link);
@@ -260,7 +260,7 @@ impl Links {
     /// The lag of the mirror partitions that this broker reports, by topic.
     pub(crate) fn mirror_stats(&self) -> Vec<MirrorStats> {
         let links = self.state().links.clone();
-        reporting::mirror_stats(&self.shared, &links)
+        status_report::mirror_stats(&self.shared, &links)
     }
 }
 

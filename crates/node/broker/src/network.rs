@@ -1,6 +1,6 @@
 //! The listeners, and the context, quotas, metrics and reply of each request.
 
-pub(crate) mod context;
+pub(crate) mod request_context;
 pub(crate) mod listeners;
 pub(crate) mod quotas;
 pub(crate) mod reply;

@@ -1,8 +1,8 @@
 //! A running node: its startup and shutdown.
 
 pub(crate) mod maintenance;
-mod observe;
-mod publisher;
+mod observability_hooks;
+mod metadata_publisher;
 mod undelete;
 mod wiring;
 
@@ -19,7 +19,7 @@ use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::{LogDirectories, LogsError};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::throttles::Throttles;
-use crate::data_plane::schemas::{SchemaProvider, SchemaRules};
+use crate::data_plane::schema_validation_settings::{SchemaProvider, SchemaRules};
 use crate::links::Links;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::lifecycle::Lifecycle;
@@ -32,7 +32,7 @@ use crate::request_handling::dispatch::Dispatch;
 use crate::restore_catalog::Catalog;
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::RequiredAcl;
-use crate::security::http_backend::HttpBackend;
+use crate::security::http_access_provider::HttpBackend;
 use crate::tiering::manager::TieringManager;
 use crate::tiering::status::StatusSource;
 use keld_config::{BrokerLayers, ConfigError, NodeConfig, Properties};
@@ -45,7 +45,7 @@ use keld_security::acl::Action;
 use keld_transport::tls::InvalidSecurityConfig;
 use keld_types::{ClusterId, Principal};
 use maintenance::Maintenance;
-use publisher::Publisher;
+use metadata_publisher::Publisher;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ pub struct Node {
     /// `None` if tiered storage is off.
     tiering: Option<Arc<TieringManager>>,
     #[cfg(test)]
-    pub(crate) remote: Option<Arc<crate::tiering::storage::RemoteStorage>>,
+    pub(crate) remote: Option<Arc<crate::tiering::shared_handles::RemoteStorage>>,
     pub(crate) tiering_status: Arc<StatusSource>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,

@@ -9,21 +9,21 @@
 mod catalog_selection;
 mod cluster_description;
 mod compacted_log_copier;
-mod jobs;
-mod objects;
+mod background_queries;
+mod object_io;
 mod offset_reports;
 mod partition_restore;
-mod parts;
+mod broker_handles;
 mod planner;
 mod restorable_offsets;
 mod restore_tasks;
 mod segment_listing;
 mod writer;
 
-pub(crate) use parts::CatalogParts;
+pub(crate) use broker_handles::CatalogParts;
 
 use compacted_log_copier::Copier;
-use jobs::{Jobs, Progress};
+use background_queries::{Jobs, Progress};
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use restore_tasks::Adoptions;
 use std::sync::Arc;
@@ -112,7 +112,7 @@ impl Catalog {
                 return catalog_selection::list(parts).await.map(CatalogResponse::Sources);
             }
             CatalogQuery::TakeOver => {
-                parts.remote.store.take_over().await.map_err(objects::store_problem)?;
+                parts.remote.store.take_over().await.map_err(object_io::store_problem)?;
                 tracing::warn!(location = %parts.location(), "took over the object store's prefix");
             }
             _flush if parts.interval().is_none() => {

@@ -3,6 +3,6 @@
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod authorizer;
-pub(crate) mod http_backend;
-pub(crate) mod store_placeholders;
-pub(crate) mod store_validation;
+pub(crate) mod http_access_provider;
+pub(crate) mod keystore_placeholders;
+pub(crate) mod keystore_validation;

@@ -2,8 +2,8 @@
 //! trims the local logs, applies retention over both tiers, and reads remote records.
 
 mod deletion;
-mod faults;
-mod limits;
+mod fault_status;
+mod background_work_limits;
 pub(crate) mod manager;
 pub(crate) mod metadata;
 mod metadata_client;
@@ -11,10 +11,10 @@ mod metadata_follower;
 mod obsolete_segments;
 pub(crate) mod reader;
 mod replica_task;
-mod replica_view;
+mod planner_input;
 mod segment_adoption;
 pub(crate) mod status;
-pub(crate) mod storage;
-pub(crate) mod store;
+pub(crate) mod shared_handles;
+pub(crate) mod object_store_access;
 mod task_error;
 mod upload;

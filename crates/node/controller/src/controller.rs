@@ -2,7 +2,7 @@
 
 use crate::api_error::ApiError;
 use crate::periodic_schedule::PeriodicTasks;
-use crate::sessions::BrokerSessions;
+use crate::heartbeat_sessions::BrokerSessions;
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_types::{BrokerId, ClusterId, ErrorCode, TopicName};

@@ -5,8 +5,8 @@ use crate::command::{DecideContext, Decision, Reply};
 use crate::configs::{ConfigOperation, clear_elr_records};
 use crate::controller::Controller;
 use crate::mirrors::{epoch_min, mirror_records};
-use crate::placement::{Assignment, place, seed, validate_manual};
-use keld_config::{BrokerLayers, NodeConfig, Undelete, describe};
+use crate::replica_placement::{Assignment, place, seed, validate_manual};
+use keld_config::{BrokerLayers, NodeConfig, Undelete, describe_configs};
 use keld_metadata::{
     ClusterImage, ConfigMap, ConfigResource, LeaderRecoveryState, MetadataRecord,
     PartitionRegistration, VersionedRecord,
@@ -174,12 +174,12 @@ fn described_configs(
     node: &NodeConfig,
     configs: &ConfigMap,
 ) -> Vec<CreatableTopicConfigs> {
-    let mut entries = describe::topic(layers, node, configs, |_| true);
+    let mut entries = describe_configs::topic(layers, node, configs, |_| true);
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries.into_iter().map(described).collect()
 }
 
-fn described(entry: describe::ConfigEntry) -> CreatableTopicConfigs {
+fn described(entry: describe_configs::ConfigEntry) -> CreatableTopicConfigs {
     CreatableTopicConfigs {
         name: Str::from(entry.name),
         value: if entry.is_sensitive { None } else { entry.value.map(Str::from) },

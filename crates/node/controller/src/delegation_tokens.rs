@@ -5,7 +5,7 @@ use crate::command::{DecideContext, Decision, Reply, Token, TokenCommand};
 use crate::controller::Controller;
 use keld_config::DelegationConfig;
 use keld_metadata::{ClusterImage, MetadataRecord, VersionedRecord};
-use keld_security::delegation::TokenKey;
+use keld_security::delegation_token::TokenKey;
 use keld_types::{ErrorCode, Principal};
 use keld_wire::metadata_records::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 

@@ -6,7 +6,7 @@ use crate::partition_change::{Election, PartitionChange, PartitionContext};
 use crate::partitions::{
     MissingPart, PartitionRef, RulesResolver, changed_partition, find_partition, versioned,
 };
-use crate::placement::{default_directory, is_active};
+use crate::replica_placement::{default_directory, is_active};
 use keld_metadata::{ClusterImage, PartitionRegistration, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode};
 use keld_wire::Str;

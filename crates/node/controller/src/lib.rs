@@ -29,10 +29,10 @@ mod partition_change;
 mod partitions;
 mod periodic_schedule;
 mod periodic_tasks;
-mod placement;
+mod replica_placement;
 mod reassignment;
 mod scram;
-mod sessions;
+mod heartbeat_sessions;
 mod topics;
 
 pub use api_error::ApiError;

@@ -5,7 +5,7 @@ use crate::command::BrokerRef;
 use crate::controller::Controller;
 use crate::partition_change::{Election, PartitionChange, PartitionContext};
 use crate::partitions::{BrokerEvent, RulesResolver, has_online_directory, versioned};
-use crate::placement::{default_directory, is_active};
+use crate::replica_placement::{default_directory, is_active};
 use keld_metadata::{ClusterImage, MetadataRecord, VersionedRecord};
 use keld_types::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, PartitionIndex, TopicId};
 use keld_wire::messages::assign_replicas_to_dirs_response as answer;

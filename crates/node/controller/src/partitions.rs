@@ -4,7 +4,7 @@
 use crate::api_error::ApiError;
 use crate::controller::Controller;
 use crate::partition_change::{ChangeRules, PartitionChange, PartitionContext};
-use crate::placement::{default_directory, is_active};
+use crate::replica_placement::{default_directory, is_active};
 use keld_config::{NodeConfig, TopicConfig};
 use keld_metadata::{
     ClusterImage, MetadataRecord, PartitionRegistration, TopicImage, VersionedRecord,

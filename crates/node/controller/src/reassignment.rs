@@ -7,7 +7,7 @@ use crate::partition_change::{Election, PartitionChange, PartitionContext, plain
 use crate::partitions::{
     MissingPart, PartitionRef, RulesResolver, changed_partition, find_partition, versioned,
 };
-use crate::placement::validate_manual;
+use crate::replica_placement::validate_manual;
 use keld_metadata::{ClusterImage, PartitionRegistration, TopicImage, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex};
 use keld_wire::Str;

@@ -5,7 +5,7 @@ use crate::command::{Decision, Reply};
 use crate::controller::Controller;
 use crate::create_topics::new_partition;
 use crate::mirrors::epoch_of_more;
-use crate::placement::{Assignment, place, seed, validate_manual};
+use crate::replica_placement::{Assignment, place, seed, validate_manual};
 use keld_metadata::{ClusterImage, MetadataRecord, TopicImage, VersionedRecord};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicId, Uuid};
 use keld_wire::Str;

@@ -20,7 +20,7 @@ mod member;
 mod member_index;
 mod member_removal;
 mod members_after_request;
-mod migration;
+mod protocol_migration;
 mod reconcile;
 mod record;
 mod regex_subscription;
@@ -30,7 +30,7 @@ mod validate;
 
 pub(crate) use commit_validation::CommitIdentity;
 pub(crate) use epoch_update::{Outcome, Revocation};
-pub(crate) use migration::upgraded;
+pub(crate) use protocol_migration::upgraded;
 pub(crate) use record::{AssignmentEpoch, ConsumerRecord, GroupEpoch};
 pub(crate) use request_context::{GroupContext, GroupError};
 pub(crate) use validate::validate;

@@ -7,9 +7,9 @@
 
 mod apply_records;
 mod consumer_lag;
-mod consumers;
+mod consumer_group_requests;
 mod expiry;
-mod groups;
+mod classic_and_admin_requests;
 mod mirror_offsets;
 mod offsets;
 mod shares;

@@ -2,13 +2,13 @@
 //!
 //! [`PartitionLog::compactable`](crate::PartitionLog::compactable) reports how much of a log is
 //! dirty, [`PartitionLog::start_compaction`](crate::PartitionLog::start_compaction) starts a round,
-//! and a [`Compaction`] runs it in steps outside the partition lock. Pure modules (`filter`,
+//! and a [`Compaction`] runs it in steps outside the partition lock. Pure modules (`batch_retention`,
 //! `transactions`, `key_map`, `retained`, `block_index`, `group`) decide which records to keep. `job`,
 //! `reader` and `output` do the I/O.
 
 mod block_index;
 mod error;
-mod filter;
+mod batch_retention;
 mod hash;
 mod job;
 mod key_map;
@@ -16,7 +16,7 @@ mod options;
 mod plan;
 mod read_buffer;
 mod reader;
-mod records;
+mod record_parser;
 mod retained_offsets;
 mod segment_groups;
 mod segment_writer;
@@ -24,7 +24,7 @@ mod swap;
 mod transactions;
 
 pub use error::CompactError;
-pub(crate) use filter::LastOfProducer;
+pub(crate) use batch_retention::LastOfProducer;
 pub use job::Compaction;
 pub use options::{CompactOptions, CompactStats, Step};
 pub(crate) use plan::{CompactionPlan, SourceSegment};

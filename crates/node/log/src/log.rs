@@ -12,14 +12,14 @@
 
 mod append;
 mod compact;
-mod export;
+mod segment_export;
 mod flush;
 mod journaling;
 mod load;
-mod lookup;
+mod offset_lookup;
 mod maintenance_deadlines;
 mod manifest_entry;
-mod metadata;
+mod checkpoint_files;
 mod missing_segments;
 mod preallocate;
 mod producer_replay;
@@ -28,7 +28,7 @@ mod read;
 mod recovery;
 mod retention;
 mod roll;
-mod snapshot_source;
+mod boundary_producer_snapshot;
 mod tiering;
 mod timestamps;
 mod truncate;
@@ -37,7 +37,7 @@ mod unsynced_writes;
 
 pub use append::{AppendInfo, LeaderAppend};
 pub use compact::Compactable;
-pub use export::{ExportedSegment, SegmentExport};
+pub use segment_export::{ExportedSegment, SegmentExport};
 pub use flush::{FlushJob, FlushOutcome, JournaledFlush};
 pub(crate) use load::LogSetup;
 pub use load::Shutdown;

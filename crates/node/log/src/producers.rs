@@ -5,12 +5,12 @@
 //! until the high watermark passes their marker.
 
 mod append;
-mod entry;
+mod producer_state;
 mod replay;
 mod snapshot;
 
 pub(crate) use append::{CompletedTxn, Marker, ProducerAppend, ProducerChecks};
-pub(crate) use entry::{BatchMetadata, ProducerEntry, RecentBatches};
+pub(crate) use producer_state::{BatchMetadata, ProducerEntry, RecentBatches};
 pub use replay::ProducerReplay;
 pub(crate) use replay::{MARKER_BYTES_MAX, decode_producers, marker_of};
 pub(crate) use snapshot::{BYTES_MAX, decode, encode};

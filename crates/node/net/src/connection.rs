@@ -14,7 +14,7 @@ use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
 use crate::memory_pool::{Account, EVICTION_GRACE, FREE_BYTES};
 use crate::send_queue::SendQueue;
-use crate::session::Session;
+use crate::client_identity::Session;
 use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
 use crate::worker_affinity::WorkerAffinity;

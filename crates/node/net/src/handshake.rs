@@ -2,7 +2,7 @@
 
 use crate::handler::RequestHandler;
 use crate::memory_pool::Account;
-use crate::session::Session;
+use crate::client_identity::Session;
 use keld_env::{BoxFuture, Stream};
 use keld_transport::ReadBuffer;
 use std::fmt::Debug;

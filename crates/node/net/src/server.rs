@@ -9,7 +9,7 @@ use crate::handshake::{ConnectionHandshake, PendingConnection};
 use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
 use crate::memory_pool::{Account, EVICTION_GRACE, MemoryPool};
-use crate::session::Session;
+use crate::client_identity::Session;
 use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
 use crate::worker_affinity::GuestCounts;

@@ -31,7 +31,7 @@ mod load_metadata;
 pub mod metadata_log_dir;
 mod outbound_rpc;
 mod pending_batches;
-mod replication;
+mod log_replication;
 mod rpc_handlers;
 mod snapshot_files;
 mod snapshotting;

@@ -7,7 +7,7 @@
 use crate::error::PartitionError;
 use crate::fsync_batching::{CommitDemand, Committer, PreparedFlush, RoundPlan};
 use crate::partition::{AckPolicy, Partition, Settings};
-use crate::state::{CommitSlot, Role, State};
+use crate::partition_state::{CommitSlot, Role, State};
 use keld_env::Monotonic;
 use keld_log::{AppendInfo, AppendOrigin, FlushOutcome, LeaderAppend, PartitionLog};
 use keld_record::{BatchHeader, RecordBatch, Validated, validate};
@@ -226,7 +226,7 @@ impl Partition {
     }
 
     /// Queues this partition for the next round of disk syncs (group commit) in its log directory.
-    /// Get `committer` from [`State::submission`](crate::state::State::submission).
+    /// Get `committer` from [`State::submission`](crate::partition_state::State::submission).
     pub(crate) fn submit_to(&self, committer: &Arc<Committer>) {
         if let Some(this) = self.this() {
             committer.submit(Some(this), CommitDemand { appends: 1, bytes: 0, is_awaited: true });
@@ -450,7 +450,7 @@ impl Future for Committed {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         let mut state = this.partition.state();
-        let not_leader = |state: &crate::state::State| PartitionError::NotLeader {
+        let not_leader = |state: &crate::partition_state::State| PartitionError::NotLeader {
             partition: state.partition.clone(),
             broker: state.local,
         };

@@ -15,7 +15,7 @@
 
 use crate::error::PartitionError;
 use crate::partition::{AckPolicy, Partition};
-use crate::state::{CommitSlot, Role, State};
+use crate::partition_state::{CommitSlot, Role, State};
 use bytes::Bytes;
 use keld_log::{AppendError, AppendInfo, EpochEndOffset, PartitionLog};
 use keld_record::BatchHeader;

@@ -6,7 +6,7 @@
 use crate::delayed_fetch::Waiters;
 use crate::isr::IsrChange;
 use crate::replication_context::{BrokerStatus, ReplicationContext};
-use crate::session_notifier::SessionWatchers;
+use crate::fetch_session_notifier::SessionWatchers;
 use keld_types::{BrokerEpoch, BrokerId, InjectedBug, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -7,8 +7,8 @@ use crate::isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction,
 use crate::partition::Partition;
 use crate::read::{Blocking, Read, ReadRequest, ServedBy};
 use crate::replication_context::ReplicationContext;
-use crate::session_notifier::SessionNotifier;
-use crate::state::{CommitSlot, Role, State, take_reached};
+use crate::fetch_session_notifier::SessionNotifier;
+use crate::partition_state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
 use crate::trim_partial_batch::trim_partial_batch;
 use keld_log::PartitionLog;

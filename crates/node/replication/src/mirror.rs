@@ -26,7 +26,7 @@ use crate::append::{AppendContext, Appended};
 use crate::error::PartitionError;
 use crate::follower::{Fetched, Truncated, append};
 use crate::partition::Partition;
-use crate::state::{Role, State};
+use crate::partition_state::{Role, State};
 use crate::transactions::TransactionMarker;
 use keld_log::{AppendError, AppendInfo, AppendOrigin, EpochEndOffset, PartitionLog};
 use keld_record::{BatchHeader, Validated};

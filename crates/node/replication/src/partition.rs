@@ -6,7 +6,7 @@ use crate::follower_progress::Followers;
 use crate::fsync_batching::GroupCommitters;
 use crate::pending_maintenance::{DirtyFlag, DirtyPartitions};
 use crate::replication_context::ReplicationContext;
-use crate::state::{Leadership, Role, State};
+use crate::partition_state::{Leadership, Role, State};
 use crate::tail_cache::{TailCache, TailCaches};
 use crate::throttle::ThrottledPartitions;
 use keld_env::Env;

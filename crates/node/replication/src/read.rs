@@ -4,7 +4,7 @@ use crate::append::Committed;
 use crate::delayed_fetch::{ObservedState, Waiter};
 use crate::error::PartitionError;
 use crate::partition::Partition;
-use crate::state::{Role, State};
+use crate::partition_state::{Role, State};
 use crate::tail_cache::TailRead;
 use crate::throttle::Throttled;
 use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds};

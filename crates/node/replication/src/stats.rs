@@ -2,7 +2,7 @@
 //! on demand from existing state and adds no bookkeeping.
 
 use crate::partition::{AckPolicy, Partition};
-use crate::state::{Role, State};
+use crate::partition_state::{Role, State};
 use keld_log::PartitionLog;
 use keld_types::{BrokerId, Offset};
 use std::sync::Arc;

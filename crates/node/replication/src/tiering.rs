@@ -9,7 +9,7 @@ use crate::error::PartitionError;
 use crate::follower::{FollowerPosition, Truncated};
 use crate::partition::Partition;
 use crate::read::{Offsets, ReadFrom, ServedBy, end_for, offsets_of};
-use crate::state::{Role, State};
+use crate::partition_state::{Role, State};
 use keld_log::{
     AbortedTransaction, ExportedSegment, LocalSegment, LogError, PartitionLog, RemoteState,
 };

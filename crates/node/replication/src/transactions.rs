@@ -10,7 +10,7 @@
 use crate::append::{Append, Appended};
 use crate::error::PartitionError;
 use crate::partition::Partition;
-use crate::state::State;
+use crate::partition_state::State;
 use crate::transaction_verification::{FirstBatch, VerificationGuard};
 use keld_log::{AppendError, AppendOrigin, ProducerInfo};
 use keld_record::{BatchBuilder, BatchHeader, BatchProducer, Compression, EndTxnMarker};

@@ -192,7 +192,7 @@ fn invalid(message: String) -> ConfigError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::describe;
+    use crate::describe_configs;
 
     fn options(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
@@ -215,7 +215,7 @@ mod tests {
         assert_eq!(link.topics, ["orders*", "_schemas"]);
         assert_eq!((link.protection.mechanism.as_str(), link.is_paused), ("PLAIN", false));
         assert!(!format!("{link:?}").contains("hush"));
-        let described = describe::links(&given);
+        let described = describe_configs::links(&given);
         assert_eq!(described.len(), 5);
         let secret = described.iter().find(|entry| entry.name.ends_with("jaas.config"));
         let secret = secret.expect("described");

@@ -3,7 +3,7 @@
 //! `definitions.tsv` defines each option once: name, type, default, range, scope and description.
 //! It drives the parsing of `server.properties` ([`NodeConfig`]), topic overrides
 //! ([`TopicConfig`]), group overrides and client metrics subscriptions, as well as DescribeConfigs
-//! responses ([`describe`]) and `docs/config.md`. Error messages match Kafka's. [`Text`] decodes
+//! responses ([`describe_configs`]) and `docs/config.md`. Error messages match Kafka's. [`Text`] decodes
 //! user-written files.
 //!
 //! The crate is sans-IO: it opens no files and reads no environment variables.
@@ -13,7 +13,7 @@ mod cluster_link;
 mod config_providers;
 mod definition;
 mod definitions_parser;
-pub mod describe;
+pub mod describe_configs;
 mod did_you_mean;
 mod docs_generator;
 mod error;

@@ -5,7 +5,7 @@
 //! generates randomness, opens files or sockets, or starts threads.
 
 mod clock;
-mod cold_reads;
+mod page_cache_loader;
 mod disk;
 mod memory_limit;
 mod network;
@@ -15,7 +15,7 @@ pub mod sim;
 mod spawn;
 
 pub use clock::{Clock, Monotonic};
-pub use cold_reads::ColdReads;
+pub use page_cache_loader::ColdReads;
 pub use disk::{
     DIRECT_BLOCK_BYTES, DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,

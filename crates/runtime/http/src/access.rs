@@ -8,7 +8,7 @@
 //! A service with sessions calls [`Guard::check_browser`] and [`Guard::log_in`] itself, keeps the
 //! [`Identity`], and asks [`Identity::is_current`] on each later request.
 
-mod backend;
+mod node_security_interface;
 mod credentials;
 mod endpoint;
 mod guard;
@@ -16,12 +16,12 @@ mod identity;
 mod login_throttle;
 mod origin;
 mod rejection;
-mod route;
+mod route_table;
 #[cfg(test)]
 mod tests;
-mod verifier;
+mod credential_verifier;
 
-pub use backend::{
+pub use node_security_interface::{
     AuthenticationError, AuthenticationMethods, Caller, Decision, SecurityBackend, SecurityEvent,
     StoredPassword,
 };
@@ -31,4 +31,4 @@ pub use guard::{Guard, HttpSecurity};
 pub use identity::Identity;
 pub use keld_security::acl::{AclOperation, Action, ResourceType};
 pub use rejection::Rejection;
-pub use route::{Route, Rule, on_cluster, on_topic};
+pub use route_table::{Route, Rule, on_cluster, on_topic};

@@ -4,7 +4,7 @@
 //! this, because the OS assigns the lowest free one. Each connection runs its own TLS handshake, so
 //! a slow handshake does not block the accept loop.
 
-use crate::peer::Peer;
+use crate::connection_info::Peer;
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use keld_env::{BoxFuture, Clock, Stream};

@@ -1,7 +1,7 @@
 //! Serves routes on the configured HTTP listeners.
 
 use crate::listener::ReservingListener;
-use crate::peer::Peer;
+use crate::connection_info::Peer;
 use axum::http::uri::Scheme;
 use axum::{Extension, Router};
 use keld_config::{HttpConfig, HttpListener};
@@ -90,7 +90,7 @@ mod tests {
     use keld_config::{HostPort, SslOptions, StoreOptions};
     use keld_env::Stream as _;
     use keld_env::os::OsRuntime;
-    use keld_security::issuer::{Authority, Request};
+    use keld_security::certificate_authority::{Authority, Request};
     use keld_transport::tls::TlsConnector;
     use ring::rand::SystemRandom;
     use std::future::poll_fn;

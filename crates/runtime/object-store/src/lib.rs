@@ -2,7 +2,7 @@
 //!
 //! [`open`] returns an [`ObjectStore`]. `docs/design/object-store.md` lists its guarantees.
 
-mod adapter;
+mod object_store_crate_adapter;
 mod config;
 mod error;
 mod hedged_reads;

@@ -1,11 +1,11 @@
 //! Authentication and authorization, without I/O.
 //!
-//! - [`sasl`] authenticates connections, and [`delegation`] implements delegation tokens.
-//! - [`certificate`] and [`mapping`] derive a principal from a client certificate.
+//! - [`sasl`] authenticates connections, and [`delegation_token`] implements delegation tokens.
+//! - [`certificate`] and [`principal_mapping`] derive a principal from a client certificate.
 //! - [`kerberos`] reads Kerberos settings and maps principals to user names.
 //! - [`acl`] authorizes operations.
 //! - [`pem`], [`pkcs12`], [`jks`] and [`jaas`] parse keys and credentials.
-//! - [`issuer`] issues certificates, and [`expiry`] describes those that expire soon.
+//! - [`certificate_authority`] issues certificates, and [`certificate_expiry`] describes those that expire soon.
 //!
 //! Callers pass in bytes, configuration and the current time, and get back responses and decisions.
 
@@ -13,17 +13,17 @@ pub mod acl;
 mod asn1;
 pub mod certificate;
 pub mod curve_p521;
-pub mod delegation;
+pub mod delegation_token;
 mod distinguished_name;
 pub mod ec_key;
 mod encrypted_keys;
-pub mod expiry;
-pub mod issuer;
+pub mod certificate_expiry;
+pub mod certificate_authority;
 pub mod jaas;
 pub mod jks;
 pub mod jwt;
 pub mod kerberos;
-pub mod mapping;
+pub mod principal_mapping;
 pub mod pem;
 pub mod pkcs12;
 pub mod revocation_list;

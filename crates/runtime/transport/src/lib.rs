@@ -14,7 +14,7 @@ pub mod https;
 pub mod impersonation;
 mod io_task;
 mod kerberos;
-mod peer;
+mod peer_client;
 mod read_buffer;
 mod sasl;
 mod secure_network;
@@ -25,6 +25,6 @@ pub use keld_wire::FrameError;
 
 pub use connection::{CallError, Connection, ConnectionSettings};
 pub use kerberos::KerberosService;
-pub use peer::{Peer, PeerError};
+pub use peer_client::{Peer, PeerError};
 pub use read_buffer::ReadBuffer;
 pub use secure_network::{protected, protected_later, rejecting};

@@ -13,7 +13,7 @@ mod error;
 mod expiry;
 mod inline_stores;
 mod keystore;
-mod parameters;
+mod versions_and_ciphers;
 mod record_framing;
 mod reload;
 mod store_files;

@@ -8,13 +8,13 @@
 
 mod compaction;
 mod entry;
-mod keys;
+mod key_layout;
 mod memory_entries;
 mod restore_buffer;
 mod state_db;
 
 pub(crate) use entry::{Entry, Kind, StoreOptions};
-pub(crate) use keys::{Raw, session_key, session_of, window_key, window_of};
+pub(crate) use key_layout::{Raw, session_key, session_of, window_key, window_of};
 pub(crate) use state_db::{DiskError, Keyspace, OpenError, Snapshot, StateDb};
 
 use memory_entries::{CommittedEntry, Slot, Slots};

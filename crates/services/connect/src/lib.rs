@@ -20,7 +20,7 @@ mod grpc;
 mod http_server;
 mod lookup_table_loader;
 mod output_topics;
-mod owner_permissions;
+mod pipe_owner_acls;
 mod pipe_context;
 mod pipe_transactions;
 mod postgres;
@@ -43,7 +43,7 @@ mod worker_context;
 
 pub use config_store::{PipeStore, StoreError};
 pub use connector_types::KINDS;
-pub use owner_permissions::PipeAuthorizer;
+pub use pipe_owner_acls::PipeAuthorizer;
 pub use preview::{PreviewError, latest, sample};
 pub use rest::{ConnectServerInfo, SecretError, keep_secrets, route_table, routes};
 pub use sinks::iceberg::rename_column::{

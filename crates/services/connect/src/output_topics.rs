@@ -15,7 +15,7 @@ use keld_pipes::Class;
 use keld_security::acl::AclOperation;
 use keld_types::{ErrorCode, TopicName};
 
-use crate::owner_permissions::OwnerPermissions;
+use crate::pipe_owner_acls::OwnerPermissions;
 
 /// Creates a topic. Returns false if it already exists.
 pub(crate) async fn create(admin: &Admin, new: NewTopic) -> Result<bool, ClientError> {

@@ -11,7 +11,7 @@ use keld_types::{GroupId, IsolationLevel, TopicName};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::owner_permissions::OwnerPermissions;
+use crate::pipe_owner_acls::OwnerPermissions;
 use crate::status::{StatusReporter, Wait};
 use crate::worker_context::WorkerContext;
 

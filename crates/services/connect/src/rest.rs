@@ -13,7 +13,7 @@
 
 mod connector_info;
 mod error;
-mod lifecycle;
+mod pause_resume_restart;
 mod offsets;
 mod plugins;
 mod route_table;
@@ -38,7 +38,7 @@ use serde_json::{Value, json};
 
 use self::connector_info::{info, listed, nodes, pipe, status};
 use self::error::{RestError, RestResult};
-use self::lifecycle::PipeEditor;
+use self::pause_resume_restart::PipeEditor;
 use self::plugins::{described, plugins, settings_of, validated};
 use self::route_table::{ConnectorRoute, Handler, ROUTES};
 use crate::connector_types::KINDS;

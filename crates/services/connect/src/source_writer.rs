@@ -25,7 +25,7 @@ use crate::dead_letters::DeadLetter;
 use crate::fair_queue::FairQueue;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::{BATCH_BYTES, RECORD_BYTES_MAX, TopicRole, Topics, is_record_rejection};
-use crate::owner_permissions::OwnerPermissions;
+use crate::pipe_owner_acls::OwnerPermissions;
 use crate::pipe_context::PipeContext;
 use crate::status::StatusReporter;
 

@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
-use crate::owner_permissions::{OwnerPermissions, PipeAuthorizer};
+use crate::pipe_owner_acls::{OwnerPermissions, PipeAuthorizer};
 use crate::pipe_context::PipeContext;
 use crate::status::{StatusPublisher, StatusReporter};
 use crate::supervisor::supervise;

@@ -6,7 +6,7 @@
 //!
 //! When the CPU is saturated, classes that allow it are sampled or shed regardless of memory use.
 
-use crate::event_class::{Class, Overload, Priority};
+use crate::event_priority_class::{Class, Overload, Priority};
 
 /// The result of trying to reserve memory for an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,7 +115,7 @@ impl MemoryBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event_class::Classes;
+    use crate::event_priority_class::Classes;
 
     #[test]
     fn debug_events_leave_memory_for_critical_ones() {

@@ -13,7 +13,7 @@ use keld_types::base64;
 use serde_json::{Map, Value};
 
 use crate::error::InputError;
-use crate::log_event::Event;
+use crate::log_normalization::Event;
 use crate::log_level::Level;
 
 /// The maximum nesting depth of the values in an OTLP log record, which bounds stack use.

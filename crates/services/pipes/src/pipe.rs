@@ -26,9 +26,9 @@ use regex::Regex;
 
 use crate::did_you_mean::did_you_mean;
 use crate::error::{ConfigError, RecordError, StageError};
-use crate::event_class::{Class, Classes};
+use crate::event_priority_class::{Class, Classes};
 use crate::lookup_tables::LookupTables;
-use crate::ownership::OWNER_SETTING;
+use crate::pipe_owner::OWNER_SETTING;
 use crate::pipe_record::{Item, Payload};
 use crate::transform::{Transform, steps};
 use crate::url_redaction::{HIDDEN, is_url, redact};

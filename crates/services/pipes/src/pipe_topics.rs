@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::error::ConfigError;
-use crate::event_class::Classes;
+use crate::event_priority_class::Classes;
 use crate::pipe::{CLASS, Pipe, PipeDirection};
 use crate::transform::Transform;
 

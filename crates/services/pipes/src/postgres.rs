@@ -11,7 +11,7 @@
 //! A row has i16 columns, each `n` (null), `u` (unchanged TOAST value), or `t` with i32 length and
 //! text. Times are microseconds since 2000.
 
-mod calendar;
+mod date_conversion;
 mod oversized_rows;
 mod quoting;
 mod types;

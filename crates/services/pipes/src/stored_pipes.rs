@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{ChangeError, UnreadableRecord};
-use crate::event_class::Classes;
-use crate::ownership::{OWNER_SETTING, Owner, Ownership, Requester};
+use crate::event_priority_class::Classes;
+use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 use crate::pipe::{ConnectorTypes, Pipe};
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.

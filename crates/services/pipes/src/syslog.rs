@@ -9,10 +9,10 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::Text;
 use serde_json::{Map, Value};
 
-use crate::log_event::Event;
+use crate::log_normalization::Event;
 use crate::log_level::SEVERITIES;
-use crate::log_line::program;
-use crate::time;
+use crate::log_line_parser::program;
+use crate::timestamps;
 
 /// The maximum size of a syslog message in bytes. A larger message is split, so that its parts fit
 /// into Kafka records.
@@ -160,7 +160,7 @@ fn of_rfc_5424(text: &str, now_ns: i64) -> Option<Event> {
     let msg = rest.strip_prefix(' ').unwrap_or(rest).trim_start_matches('\u{feff}');
     // When rsyslog relays an RFC 3164 message, it keeps the space after the tag.
     let msg = msg.strip_prefix(' ').unwrap_or(msg);
-    let ts_ns = if time.is_empty() { now_ns } else { time::of_text(time)? };
+    let ts_ns = if time.is_empty() { now_ns } else { timestamps::of_text(time)? };
     let service = app.to_owned();
     Some(Event { ts_ns, service, msg: msg.to_owned(), attrs, ..Event::default() })
 }
@@ -221,7 +221,7 @@ fn of_rfc_3164(text: &str, now_ns: i64) -> Event {
         MONTHS.iter().any(|month| text.starts_with(month))
             && matches!(form.get(3..), Some(b" 00 00:00:00" | b"  0 00:00:00"))
     };
-    let (ts_ns, after_time) = match time::leading(text) {
+    let (ts_ns, after_time) = match timestamps::leading(text) {
         Some((time, rest)) => (time, rest.strip_prefix(' ')),
         None => match text.split_at_checked(15) {
             Some((time, rest)) if is_old_time(time) => {

@@ -19,7 +19,7 @@ use crate::datum::Datum;
 use crate::error::{RecordError, TableError};
 use crate::iceberg_schema::{ColumnType, Field, Schema, is_free};
 use crate::partition::{PartitionSpec, TimeTransform};
-use crate::record::{PendingRow, Record, Row, VALUE, ValueFormat};
+use crate::row_stages::{PendingRow, Record, Row, VALUE, ValueFormat};
 use crate::schema_evolution::{self, COLUMNS_MAX, Inference, WideningCost, fits};
 use crate::table::{Table, TableChange};
 use crate::type_hints::{Encoding, TypeHint};

@@ -8,7 +8,7 @@ use crate::error::TableError;
 use crate::iceberg_schema::Schema;
 use crate::parquet_reader::{FileParts, Projection};
 use crate::parquet_writer::FileWriter;
-use crate::row_index::RowIndex;
+use crate::key_positions::RowIndex;
 use crate::table::Table;
 
 /// The minimum number of consecutive small data files that a compaction merges.

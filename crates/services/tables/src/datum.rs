@@ -1,7 +1,7 @@
 //! Typed values, and their exact conversion from JSON.
 
 use bytes::Bytes;
-use keld_pipes::time;
+use keld_pipes::timestamps;
 use keld_types::base64;
 use serde_json::{Map, Number, Value};
 
@@ -193,11 +193,11 @@ fn primitive(value: &Value, kind: &ColumnType, hint: Option<&TypeHint>) -> Optio
             Datum::Decimal(decimal::parse(text, *precision, *scale)?)
         }
         (ColumnType::Date, Value::String(text)) if text.len() == 10 => {
-            Datum::Long(time::us_of_text(&format!("{text}T00:00:00"))?.div_euclid(DAY_US))
+            Datum::Long(timestamps::us_of_text(&format!("{text}T00:00:00"))?.div_euclid(DAY_US))
         }
         (ColumnType::Time, _) => {
             let us = match value {
-                Value::String(text) => time::us_of_text(&format!("1970-01-01T{text}Z"))?,
+                Value::String(text) => timestamps::us_of_text(&format!("1970-01-01T{text}Z"))?,
                 _ if encoding == Encoding::Plain => value.as_i64()?,
                 _ => microseconds(value, encoding)?,
             };
@@ -252,7 +252,7 @@ pub(crate) fn has_nanoseconds(value: &Value, kind: &ColumnType, hint: Option<&Ty
             let ns = match hint.map_or(Encoding::Plain, TypeHint::encoding) {
                 Encoding::Millis | Encoding::Micros => None,
                 Encoding::Nanos => value.as_i64(),
-                _ => value.as_i64().filter(|it| sentinel_us(*it).is_none()).map(time::of_whole),
+                _ => value.as_i64().filter(|it| sentinel_us(*it).is_none()).map(timestamps::of_whole),
             };
             ns.is_some_and(|ns| ns % 1000 != 0)
         }
@@ -276,16 +276,16 @@ fn sentinel_us(number: i64) -> Option<i64> {
 /// Parses a timestamp string or number into microseconds, which is Iceberg's precision.
 pub(crate) fn microseconds(value: &Value, encoding: Encoding) -> Option<i64> {
     let ns = match (value, encoding) {
-        (Value::String(text), _) => return time::us_of_text(text.trim()),
+        (Value::String(text), _) => return timestamps::us_of_text(text.trim()),
         (_, Encoding::Millis) => return value.as_i64()?.checked_mul(1000),
         (_, Encoding::Micros) => return value.as_i64(),
         (_, Encoding::Nanos) => value.as_i64()?,
         _ => match value.as_i64() {
             Some(number) if sentinel_us(number).is_some() => return sentinel_us(number),
             // A saturated value is beyond the year 2262, so its unit was guessed wrongly.
-            Some(number) => Some(time::of_whole(number))
+            Some(number) => Some(timestamps::of_whole(number))
                 .filter(|ns| ns.unsigned_abs() < i64::MAX.unsigned_abs())?,
-            None => time::of_real(value.as_f64()?)?,
+            None => timestamps::of_real(value.as_f64()?)?,
         },
     };
     Some(ns.div_euclid(1000))

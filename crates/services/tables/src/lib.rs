@@ -7,7 +7,7 @@
 //!
 //! The `table` sink in `keld-connect` reads and writes the files and runs the commit protocol.
 
-mod avro;
+mod avro_container;
 mod change_event;
 mod column_mapping;
 mod compaction;
@@ -20,9 +20,9 @@ mod manifest;
 mod parquet_reader;
 mod parquet_writer;
 mod partition;
-mod record;
+mod row_stages;
 mod row_encoding;
-mod row_index;
+mod key_positions;
 mod schema_evolution;
 mod table;
 mod type_hints;
@@ -35,9 +35,9 @@ pub use error::{RecordError, TableError};
 pub use iceberg_schema::Schema;
 pub use parquet_reader::{FileParts, Projection};
 pub use partition::{PartitionSpec, TimeTransform};
-pub use record::{PendingRow, Record, Row};
+pub use row_stages::{PendingRow, Record, Row};
 pub use row_encoding::write_data_files;
-pub use row_index::{FileKeys, PositionDeletes, RowIndex};
+pub use key_positions::{FileKeys, PositionDeletes, RowIndex};
 pub use table::{Commit, CommitContext, CommitError, Isolation, ManifestScope, Table, TableChange};
 pub use type_hints::TypeHint;
 pub use upsert::{ChangeSet, StoredValues, has_partial_key_change};

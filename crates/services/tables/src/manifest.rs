@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use crate::avro::{self, Header};
+use crate::avro_container::{self, Header};
 use crate::data_file::{DataFile, characters};
 use crate::partition::PartitionSpec;
 
@@ -134,7 +134,7 @@ impl Manifest {
     }
 
     pub(crate) fn load(&mut self, bytes: Vec<u8>) -> Result<(), String> {
-        let (_, entries) = avro::read(&bytes)?;
+        let (_, entries) = avro_container::read(&bytes)?;
         self.set_content(bytes, &entries)
     }
 
@@ -153,7 +153,7 @@ impl Manifest {
         removed: &BTreeSet<String>,
         id: i64,
     ) -> Result<ManifestDraft, String> {
-        let (header, mut entries) = avro::read(self.loaded.as_ref().map_or(&[], |it| &it.bytes))?;
+        let (header, mut entries) = avro_container::read(self.loaded.as_ref().map_or(&[], |it| &it.bytes))?;
         if header.get("format-version").is_none_or(|version| version != "2") {
             return Err(format!("{} has format version 1: rewrite the manifests", self.path()));
         }
@@ -187,7 +187,7 @@ impl ManifestDraft {
     pub(crate) fn new(schema: &Value, spec: &PartitionSpec, is_deletes: bool) -> Self {
         let entry = ENTRY.replace("\"fields\":[]", &format!("\"fields\":{}", spec.avro_fields()));
         let header = [
-            (avro::SCHEMA, entry),
+            (avro_container::SCHEMA, entry),
             ("schema", schema.to_string()),
             ("schema-id", schema["schema-id"].to_string()),
             ("partition-spec", spec.fields_json().to_string()),
@@ -219,7 +219,7 @@ impl ManifestDraft {
     /// Moves the entries of `other` into this manifest and returns `None`. If the two manifests
     /// have different Avro schemas, returns `other` unmerged.
     pub(crate) fn merge(&mut self, other: Self) -> Option<Self> {
-        if self.header.get(avro::SCHEMA) != other.header.get(avro::SCHEMA) {
+        if self.header.get(avro_container::SCHEMA) != other.header.get(avro_container::SCHEMA) {
             return Some(other);
         }
         self.entries.extend(other.entries);
@@ -249,7 +249,7 @@ impl ManifestDraft {
         path: &str,
         snapshot: SnapshotNumbers,
     ) -> Result<(Manifest, Vec<u8>), String> {
-        let bytes = avro::write(&self.header, &self.entries)?;
+        let bytes = avro_container::write(&self.header, &self.entries)?;
         let of = |status: i64| self.entries.iter().filter(move |entry| entry["status"] == status);
         let rows = |status: i64| -> i64 {
             of(status).filter_map(|entry| entry["data_file"]["record_count"].as_i64()).sum()
@@ -284,25 +284,25 @@ pub(crate) fn write_list(
     snapshot: SnapshotNumbers,
 ) -> Result<Vec<u8>, String> {
     let header = [
-        (avro::SCHEMA, LIST.to_owned()),
+        (avro_container::SCHEMA, LIST.to_owned()),
         ("snapshot-id", snapshot.id.to_string()),
         ("sequence-number", snapshot.sequence.to_string()),
         ("format-version", "2".to_owned()),
     ];
     let header = header.into_iter().map(|(name, text)| (name.to_owned(), text)).collect();
     let records: Vec<Value> = manifests.iter().map(|manifest| manifest.listed.clone()).collect();
-    avro::write(&header, &records)
+    avro_container::write(&header, &records)
 }
 
 /// Decodes a manifest list. Fields are matched by ID, because writers name some differently.
 pub(crate) fn read_list(bytes: &[u8]) -> Result<Vec<Manifest>, String> {
-    let (header, records) = avro::read(bytes)?;
+    let (header, records) = avro_container::read(bytes)?;
     let fields = |schema: &str| match serde_json::from_str::<Value>(schema) {
         Ok(schema) => schema["fields"].as_array().cloned().unwrap_or_default(),
         Err(_) => Vec::new(),
     };
     let (own, written) =
-        (fields(LIST), fields(header.get(avro::SCHEMA).map_or("", String::as_str)));
+        (fields(LIST), fields(header.get(avro_container::SCHEMA).map_or("", String::as_str)));
     let manifest = |record: &Value| {
         let mut listed = Map::new();
         for field in &own {

@@ -148,7 +148,7 @@ mod tests {
             ("2024-03-01T00:00:00", [54, 650, 19_783, 474_792]),
             ("9999-12-31T00:00:00", [8029, 96_359, 2_932_896, 70_389_504]),
         ] {
-            let us = keld_pipes::time::us_of_text(text).expect("a time");
+            let us = keld_pipes::timestamps::us_of_text(text).expect("a time");
             let transforms = ["year", "month", "day", "hour"].map(TimeTransform::parse);
             let units = transforms.map(|it| it.expect("known").apply(us, &ColumnType::Timestamp));
             assert_eq!(units, expected, "{text}");

@@ -13,7 +13,7 @@ use crate::datum::{Datum, has_nanoseconds};
 use crate::error::TableError;
 use crate::iceberg_schema::{ColumnType, Field};
 use crate::parquet_writer::{FileWriter, ROW_GROUP_BYTES_MAX};
-use crate::record::{Origin, PendingRow, Row, ValueFormat};
+use crate::row_stages::{Origin, PendingRow, Row, ValueFormat};
 use crate::table::TableChange;
 use crate::upsert::StoredValues;
 

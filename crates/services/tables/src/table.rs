@@ -9,7 +9,7 @@
 //! | `data/deletes-TOKEN-N.parquet` | position deletes |
 
 mod commit;
-mod rest;
+mod rest_catalog_messages;
 mod snapshot_expiry;
 
 use std::cmp::Reverse;

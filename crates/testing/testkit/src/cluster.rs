@@ -13,7 +13,7 @@ pub use partition_state::PartitionState;
 
 use crate::admin::ask;
 use crate::node::{Broker, CLUSTER_ID, NodeOptions, TestNode};
-use crate::node_identity::{Member, Roles};
+use crate::node_id_and_roles::{Member, Roles};
 use crate::proxy::Network;
 use crate::virtual_switch::Switch;
 use crate::wait::eventually_within;

@@ -7,7 +7,7 @@
 use crate::admin::ask_at;
 use crate::connection::Connection;
 use crate::controller_layout::{self, Layout, Options};
-use crate::node_identity::{Member, Roles};
+use crate::node_id_and_roles::{Member, Roles};
 use crate::setup;
 use crate::small_disk::SmallDisk;
 use crate::virtual_switch::Namespace;

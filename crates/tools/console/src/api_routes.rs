@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use keld_http::access::{AclOperation, Route, Rule};
 
-use crate::endpoint::Endpoint;
+use crate::endpoint_definition::Endpoint;
 use crate::endpoints;
 use crate::rebalance::MOVES_START;
 use crate::users::UserOperation;

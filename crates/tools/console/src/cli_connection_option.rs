@@ -1,8 +1,8 @@
 //! The console shows the equivalent `keld` command for each action. This module builds the option
 //! with which that command selects the cluster.
 
-use keld_ops::arguments::DEFAULT_BOOTSTRAP;
-use keld_ops::text::shell_quote;
+use keld_ops::shared_arguments::DEFAULT_BOOTSTRAP;
+use keld_ops::text_formatting::shell_quote;
 
 /// The cluster that the `keld` commands shown in the console connect to.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ mod pipes;
 mod schemas;
 mod topics;
 
-use crate::endpoint::Endpoint;
+use crate::endpoint_definition::Endpoint;
 
 const AREAS: &[&[Endpoint]] = &[
     access_control::ENDPOINTS,

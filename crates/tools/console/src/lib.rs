@@ -11,9 +11,9 @@
 mod api_routes;
 mod assets;
 mod broker_access;
-mod caller;
+mod handler_dispatch;
 mod cli_connection_option;
-mod endpoint;
+mod endpoint_definition;
 mod endpoints;
 mod http;
 mod http_error;

@@ -7,11 +7,11 @@ use keld_client::Admin;
 use keld_ops::cluster::drain_and_rebalance::ReassignmentPlan;
 use keld_ops::command_error::Failure;
 use keld_ops::shutdown_signal::{Stop, Stopper};
-use keld_ops::text::shell_quote;
+use keld_ops::text_formatting::shell_quote;
 use serde::Serialize;
 use tokio::sync::watch;
 
-use crate::endpoint::Params;
+use crate::endpoint_definition::Params;
 
 /// The path of the console endpoint that starts a background partition rebalance. `MOVES_STOP`
 /// cancels it.

@@ -23,11 +23,11 @@ use keld_ops::command_error::Failure;
 use keld_ops::records::{
     COLUMNS_MAX, Export, ExportFormat, OffsetSpan, RecordChunk, RecordQuery, Records, Tail,
 };
-use keld_ops::text::shell_quote;
+use keld_ops::text_formatting::shell_quote;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::endpoint::Params;
+use crate::endpoint_definition::Params;
 use crate::http_error::HttpError;
 use crate::runtime::ConsoleRuntime;
 use crate::search_pool::SearchPool;

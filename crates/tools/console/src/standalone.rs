@@ -27,7 +27,7 @@ pub use self::cluster::{ClusterConnection, ClusterDefinition};
 pub use self::users::ConsoleUsers;
 use crate::api_routes::{self, Handler};
 use crate::assets::{file, protect};
-use crate::caller::{Caller, has_dry_run, read_params};
+use crate::handler_dispatch::{Caller, has_dry_run, read_params};
 use crate::http_error::HttpError;
 use crate::sessions::require_token;
 

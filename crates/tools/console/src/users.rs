@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use keld_client::{Admin, QuotaEntity, QuotaMatch};
-use keld_ops::text::shell_quote;
+use keld_ops::text_formatting::shell_quote;
 use keld_ops::users::{self, PasswordPlan, PasswordRequest};
 use serde_json::{Map, Value, json};
 

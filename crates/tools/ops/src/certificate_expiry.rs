@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use keld_client::{Admin, ClientError};
-use keld_security::expiry::{EXPIRY_QUERY, ExpiryProblem, StoreEntry};
+use keld_security::certificate_expiry::{EXPIRY_QUERY, ExpiryProblem, StoreEntry};
 use keld_types::BrokerId;
 
 /// The result of asking brokers for their certificates.

@@ -1,7 +1,7 @@
 //! Cluster operations: descriptions, health checks, draining and rebalancing.
 
 pub mod balancer;
-pub mod broker_marks;
+pub mod drained_and_demoted;
 pub mod drain_and_rebalance;
 mod execute_reassignment;
 pub mod health;
@@ -10,6 +10,6 @@ mod placement_plan;
 mod planned_change;
 pub mod reassignments;
 pub mod replication_factor;
-mod snapshot;
+mod state_snapshot;
 
 pub use self::execute_reassignment::ExecutionReport;

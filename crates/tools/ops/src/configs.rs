@@ -7,9 +7,9 @@ use keld_config::{Scope, Support};
 use keld_types::ErrorCode;
 use serde::Serialize;
 
-use crate::arguments::{meant, settings};
+use crate::shared_arguments::{meant, settings};
 use crate::command_error::Failure;
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 
 /// The values of `ConfigEntry::source` that mean a static broker config (4) and a built-in default
 /// (5).

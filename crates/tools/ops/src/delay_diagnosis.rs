@@ -1,13 +1,13 @@
 //! Diagnoses what a topic, group or client is waiting for, since when, and how to fix it.
 //!
-//! `samples` collects live samples from the nodes, `diagnose` draws conclusions without any I/O,
+//! `live_sampling` collects live samples from the nodes, `diagnose` draws conclusions without any I/O,
 //! and `metric_history` provides the 24-hour history. Groups are diagnosed by `keld group explain`.
 
 mod cause;
 mod diagnose;
 mod hot_keys;
 mod metric_history;
-mod samples;
+mod live_sampling;
 
 #[cfg(test)]
 mod tests;
@@ -26,11 +26,11 @@ use serde::Serialize;
 pub use self::cause::Cause;
 use self::metric_history::Histories;
 pub use self::metric_history::MetricHistory;
-use self::samples::{Samples, topic_partition};
+use self::live_sampling::{Samples, topic_partition};
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
 use crate::slow_requests::{self, SlowRequestReport};
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// Maximum number of groups described concurrently.
 const CONCURRENT_GROUPS_MAX: usize = 16;

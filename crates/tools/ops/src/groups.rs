@@ -1,6 +1,6 @@
 //! Operations on consumer, streams and share groups: members, lag, diagnosis and offset resets.
 
-mod backlogs;
+mod most_lagging;
 mod dead_letters;
 mod explain;
 mod group_types;
@@ -13,7 +13,7 @@ use keld_client::Admin;
 use keld_types::{GroupId, TopicPartition};
 use serde::Serialize;
 
-pub(crate) use self::backlogs::backlogs;
+pub(crate) use self::most_lagging::backlogs;
 pub use self::dead_letters::{DeadLetterQueue, dead_letter_queues};
 pub use self::explain::{Diagnosis, Finding, OpenTransaction, explain, open_transactions};
 use self::group_types::group_error;
@@ -28,7 +28,7 @@ pub use self::reset_offsets::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
 };
 use crate::command_error::Failure;
-use crate::command_results::Partial;
+use crate::shared_reports::Partial;
 
 /// A group member and its assignment.
 #[derive(Clone, Debug, Serialize)]

@@ -9,7 +9,7 @@ use keld_client::{
 use keld_types::{BrokerId, ErrorCode, ProducerId, TopicName, TopicPartition, TransactionalId};
 
 use crate::command_error::Failure;
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 
 /// A producer with an open transaction in a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]

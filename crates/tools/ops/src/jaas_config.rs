@@ -9,7 +9,7 @@ use keld_security::jaas::file::{
 use keld_security::kerberos::{CredentialSource, Keytab};
 
 use crate::command_error::Failure;
-use crate::user_files;
+use crate::input_files;
 
 /// librdkafka's properties for a keytab and its principal.
 pub(crate) const KERBEROS_PROPERTIES: [&str; 2] = [KEYTAB, PRINCIPAL];
@@ -56,7 +56,7 @@ fn file_entry(
         Failure::failed(format!("the JAAS file in KAFKA_OPTS: {reason}"))
             .with_hint(format!("correct the file, or set {JAAS} in the client's properties"))
     };
-    let text = user_files::text(path).map_err(|error| failed(error.message()))?;
+    let text = input_files::text(path).map_err(|error| failed(error.message()))?;
     let (sections, home) = (JaasSections::parse(&text), std::env::var("HOME").ok());
     let properties = JvmProperties { options: jvm_options, home: home.as_deref() };
     let entry = sections.client_entry(module, properties);

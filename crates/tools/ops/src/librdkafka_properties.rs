@@ -5,7 +5,7 @@ use keld_config::Properties;
 
 use crate::command_error::Failure;
 use crate::jaas_config::KERBEROS_PROPERTIES;
-use crate::user_files;
+use crate::input_files;
 
 /// The names of librdkafka properties, each with the Java client property that has the same
 /// meaning.
@@ -76,7 +76,7 @@ pub fn merge(sources: &[Properties]) -> Result<Properties, Failure> {
             let is_overridden = source.contains(name) || source.contains("ssl.keystore.location");
             if let Some(path) = source.get(alias).filter(|_| !is_overridden) {
                 merged.remove("ssl.keystore.location");
-                merged.set(name, user_files::text(path.trim())?);
+                merged.set(name, input_files::text(path.trim())?);
             }
         }
         source.iter().for_each(|(name, value)| merged.set(name, value));

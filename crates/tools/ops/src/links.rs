@@ -5,7 +5,7 @@ mod describe;
 mod failback;
 mod pause_resume_delete;
 mod promote;
-mod query;
+mod read_link_state;
 mod remote_create;
 mod verify;
 

@@ -12,7 +12,7 @@ use keld_types::TopicName;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::command_error::{Failure, Outcome};
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// The largest latency that the histogram can record.
 const LATENCY_MAX: Duration = Duration::from_secs(3600);

@@ -1,9 +1,9 @@
 //! Manages pipes, the built-in source and sink connectors.
 
 mod config_store;
-mod connector_forms;
+mod connector_setting_descriptions;
 mod status;
-pub mod tables;
+pub mod iceberg_tables;
 mod test_with_sample;
 mod transform_preview;
 mod validation;
@@ -18,7 +18,7 @@ use keld_pipes::{Change, HIDDEN};
 use serde::Serialize;
 
 pub use self::config_store::{PipeRefusal, Pipes};
-pub use self::connector_forms::{ConnectorForm, connector_forms};
+pub use self::connector_setting_descriptions::{ConnectorForm, connector_forms};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,
@@ -27,8 +27,8 @@ pub use self::test_with_sample::{SampleTest, test_sample};
 pub use self::transform_preview::{Trace, TraceOutcome, TraceStep, trace};
 pub use self::validation::{FieldError, NewPipe, keep_secrets, redact_pair, validate};
 use crate::command_error::Failure;
-use crate::command_results::Done;
-use crate::text::shell_quote;
+use crate::shared_reports::Done;
+use crate::text_formatting::shell_quote;
 
 /// How long `create` waits for a new pipe (built-in connector) to start or fail.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

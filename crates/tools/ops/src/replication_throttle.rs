@@ -7,7 +7,7 @@ use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType, Re
 use keld_types::{BrokerId, TopicName, TopicPartition};
 
 use crate::command_error::Failure;
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";

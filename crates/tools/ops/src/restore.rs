@@ -5,11 +5,11 @@
 //! records and its groups' offsets are in place.
 
 mod apply;
-mod queries;
+mod catalog_queries;
 mod report;
 mod request;
 
-pub use queries::{flush, sources};
+pub use catalog_queries::{flush, sources};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;
 
@@ -19,7 +19,7 @@ use keld_client::Admin;
 use self::request::SCHEMAS_TOPIC;
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::Monitor;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// Plans a restore and, unless it is a dry run, carries it out.
 pub async fn restore(
@@ -27,7 +27,7 @@ pub async fn restore(
     request: &RestoreRequest,
     monitor: &mut dyn Monitor,
 ) -> Result<RestoreReport, Failure> {
-    let mut plan = queries::plan(admin, &request.selection, monitor).await?;
+    let mut plan = catalog_queries::plan(admin, &request.selection, monitor).await?;
     let has = |target| plan.topics.iter().any(|topic| topic.target == target);
     // Repeating a finished restore must not bring back an ACL or a setting that was removed since.
     let is_finished = has(Target::Restored) && !has(Target::Absent) && !has(Target::Restoring);

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::acls::{self, AclRequest, Resources, parse_principal};
 use crate::command_error::Failure;
-use crate::text::shell_quote;
+use crate::text_formatting::shell_quote;
 
 /// An access control role, with the users and groups that have it and the permissions that it
 /// grants.

@@ -6,7 +6,7 @@ use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
 use crate::command_error::Failure;
-use crate::text::shell_quote;
+use crate::text_formatting::shell_quote;
 
 /// How record values are encoded and decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

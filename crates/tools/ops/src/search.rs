@@ -1,6 +1,6 @@
 //! Record filters: regular expressions and conditions on record fields.
 
-mod batches;
+mod batch_filtering;
 mod scan;
 
 use std::sync::atomic::AtomicU32;
@@ -10,7 +10,7 @@ use keld_filter::RegexOptions;
 use keld_record::Record;
 use keld_wire::{FetchFilter, Str};
 
-pub use self::batches::ScanResult;
+pub use self::batch_filtering::ScanResult;
 pub use self::scan::{ScannedFetch, scan_range};
 use crate::command_error::Failure;
 

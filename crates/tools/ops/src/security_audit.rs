@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
-use keld_config::describe::is_secret;
+use keld_config::describe_configs::is_secret;
 use keld_config::{NodeConfig, Properties, Scope, definition};
 use keld_security::acl::AclFilter;
 use keld_types::ErrorCode;
@@ -19,8 +19,8 @@ use serde::Serialize;
 
 pub use self::rules::{Finding, Level};
 use crate::command_error::Failure;
-use crate::text::shell_quote;
-use crate::user_files::properties;
+use crate::text_formatting::shell_quote;
+use crate::input_files::properties;
 
 /// The findings of a security audit, each with the brokers that it applies to.
 type Findings = BTreeMap<Finding, Vec<String>>;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use keld_client::{Admin, Consumer, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use crate::arguments::joined;
+use crate::shared_arguments::joined;
 use crate::command_error::{Failure, Outcome};
 use crate::time_spec::utc_ms;
 

@@ -4,13 +4,13 @@ pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;
 pub mod deleted;
-mod manage;
+mod basic_operations;
 mod system_topics;
 pub mod tiering;
 pub mod undelete;
 pub mod usage;
 
-pub use self::manage::{
+pub use self::basic_operations::{
     CreateRequest, CreatedTopic, DeletedTopic, PartitionInfo, TopicSummary, create, delete,
     describe, grow, list, names, overrides,
 };

@@ -17,8 +17,8 @@ use serde::Serialize;
 
 pub use self::password_source::{PasswordSource, read_password};
 use crate::command_error::{Failure, Outcome};
-use crate::kafka_messages::kafka_message;
-use crate::text::{plural, shell_arguments, shell_quote};
+use crate::kafka_error_messages::kafka_message;
+use crate::text_formatting::{plural, shell_arguments, shell_quote};
 
 /// The PBKDF2 iteration count of a new credential.
 const ITERATIONS_DEFAULT: NonZeroU32 = NonZeroU32::new(8192).expect("not zero");

@@ -9,7 +9,7 @@ mod dry_run;
 mod embedded_format;
 mod error;
 mod json;
-mod lookup;
+mod topic_lookup;
 mod openapi;
 mod password_revocation;
 mod producer;

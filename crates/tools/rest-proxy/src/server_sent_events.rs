@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::error::{RestError, Result};
-use crate::lookup;
+use crate::topic_lookup;
 use crate::request::Request;
 
 /// The maximum number of server-sent events buffered for a slow client. Consumption pauses while
@@ -68,7 +68,7 @@ struct ErrorEvent {
 }
 
 pub(crate) async fn records(request: &Request) -> Result<Response> {
-    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
+    let topic = topic_lookup::topic(&request.admin(), &request.topic()?).await?;
     let indexes = topic.partitions.iter().map(|partition| partition.index);
     let partitions: Vec<TopicPartition> =
         indexes.map(|index| TopicPartition::new(topic.name.clone(), index)).collect();

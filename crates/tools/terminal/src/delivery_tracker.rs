@@ -17,7 +17,7 @@ use keld_env::Clock;
 use crate::stdio::Terminal;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::shutdown_signal::Stop;
-use keld_ops::text::plural;
+use keld_ops::text_formatting::plural;
 
 /// Maximum number of in-flight records. The producer's `send` limits their bytes.
 const IN_FLIGHT_MAX: usize = 20_000;

@@ -2,9 +2,9 @@
 
 pub mod consumer_output;
 pub mod delivery_tracker;
-mod escape;
+mod escape_control_characters;
 pub mod input;
 pub mod output;
 pub mod progress;
-pub mod share_output;
+pub mod share_consumer_output;
 pub mod stdio;

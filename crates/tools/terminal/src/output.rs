@@ -3,7 +3,7 @@
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
-use crate::escape;
+use crate::escape_control_characters;
 use crate::stdio::Terminal;
 
 /// Minimum width of wrapped text.
@@ -146,7 +146,7 @@ fn header(column: &str) -> String {
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => escape::single_line(text).into_owned(),
+        Value::String(text) => escape_control_characters::single_line(text).into_owned(),
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
         Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }

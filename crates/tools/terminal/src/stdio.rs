@@ -7,7 +7,7 @@ use keld_env::Env;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use crate::escape;
+use crate::escape_control_characters;
 
 /// Shared bytes that a test can read while a command writes them.
 #[derive(Clone, Debug, Default)]
@@ -147,7 +147,7 @@ impl Terminal {
             .map_or(COLUMNS_DEFAULT, |(width, _)| usize::from(width.0));
         // A wrapped line could not be overwritten.
         let text: String =
-            escape::single_line(text).chars().take(width.saturating_sub(1)).collect();
+            escape_control_characters::single_line(text).chars().take(width.saturating_sub(1)).collect();
         self.flush();
         self.write_stderr(&format!("\r{text}\x1b[K"));
         self.has_status = true;
@@ -186,7 +186,7 @@ impl Terminal {
     pub fn print(&mut self, text: impl AsRef<str>) {
         let text = text.as_ref();
         match self.escapes {
-            true => self.write(escape::multiline(text).as_bytes()),
+            true => self.write(escape_control_characters::multiline(text).as_bytes()),
             false => self.write(text.as_bytes()),
         }
     }
@@ -279,7 +279,7 @@ impl Terminal {
     pub fn error(&mut self, text: impl AsRef<str>) {
         self.flush();
         self.clear_status();
-        self.write_stderr(&format!("{}\n", escape::multiline(text.as_ref())));
+        self.write_stderr(&format!("{}\n", escape_control_characters::multiline(text.as_ref())));
     }
 
     /// Takes standard input, for a separate task to read. Returns `None` on later calls.

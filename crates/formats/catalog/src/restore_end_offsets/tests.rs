@@ -2,7 +2,7 @@
 //! few partitions.
 
 use super::*;
-use crate::id::Id;
+use crate::stored_id::Id;
 use crate::offset_checkpoint::{Commit, PartitionMark};
 use keld_types::Uuid;
 

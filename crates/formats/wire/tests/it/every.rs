@@ -1,7 +1,7 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
 //! Every message by name, for tests that treat all alike.
 
-use crate::recode::{Recoder, recoder};
+use crate::type_erased_message::{Recoder, recoder};
 
 /// Every message.
 pub(crate) const EVERY: &[Recoder] = &[

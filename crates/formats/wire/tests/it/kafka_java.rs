@@ -12,8 +12,8 @@ use bytes::Bytes;
 use serde_json::Value as Json;
 
 use crate::schemas::every;
-use crate::seeded::Seeded;
-use crate::value::{Schema, Shape};
+use crate::seeded_random::Seeded;
+use crate::random_values::{Schema, Shape};
 
 struct Oracle {
     child: Child,

@@ -4,10 +4,10 @@
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
 
-use crate::schema::Message;
+use crate::message_schema_format::Message;
 use crate::schemas::every;
-use crate::seeded::Seeded;
-use crate::value::{Schema, Shape};
+use crate::seeded_random::Seeded;
+use crate::random_values::{Schema, Shape};
 
 /// The versions that `kafka-protocol` 0.18 cannot read, because they were missing or unstable in
 /// its schemas.

@@ -7,16 +7,16 @@ mod allocation;
 mod every;
 mod frames;
 mod generated_defaults;
-mod hostile;
+mod malformed_input;
 mod kafka_java;
 mod kafka_protocol_crate;
 mod memory_amplification;
 mod named_fields;
-mod recode;
+mod type_erased_message;
 mod round_trip;
-#[path = "../../../../../xtask/src/schema.rs"]
-mod schema;
+#[path = "../../../../../xtask/src/message_schema_format.rs"]
+mod message_schema_format;
 mod schemas;
-mod seeded;
-mod shapes;
-mod value;
+mod seeded_random;
+mod records_to_json;
+mod random_values;

@@ -5,9 +5,9 @@ use keld_wire::messages::{DescribeGroupsRequest, FetchRequest};
 use keld_wire::{DecodeError, decode_message};
 
 use crate::allocation::measure;
-use crate::schema::{Field, Type};
+use crate::message_schema_format::{Field, Type};
 use crate::schemas::every;
-use crate::value::{Schema, Struct, Value, put_varint};
+use crate::random_values::{Schema, Struct, Value, put_varint};
 
 /// The number of empty elements put into the array under test.
 const ELEMENTS: usize = 4000;

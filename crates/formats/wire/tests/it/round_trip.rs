@@ -4,8 +4,8 @@
 use bytes::Bytes;
 
 use crate::schemas::every;
-use crate::seeded::Seeded;
-use crate::value::{Schema, Shape};
+use crate::seeded_random::Seeded;
+use crate::random_values::{Schema, Shape};
 
 #[test]
 fn random_instances_of_every_message_and_version_come_back_byte_for_byte() {

@@ -115,7 +115,7 @@ impl NodeContext {
     }
 
     /// The certificates and revocation lists that the node uses. Blocks while it reads their files.
-    pub(crate) fn certificates(&self) -> BTreeSet<keld_security::expiry::StoreEntry> {
+    pub(crate) fn certificates(&self) -> BTreeSet<keld_security::certificate_expiry::StoreEntry> {
         self.certificates.entries(&*self.env.disk, &self.config())
     }
 

@@ -2,7 +2,7 @@
 //! (KIP-590). `crate::request_handling::apis::quorum::envelope` is the receiving side.
 
 use super::client::{Attempt, ControllerClient};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::security::audit::AuditedRequest;
 use bytes::Bytes;

@@ -187,7 +187,7 @@ impl Groups {
 /// client host and topic permissions.
 pub(crate) fn context_of(
     node_context: &NodeContext,
-    context: &crate::network::context::RequestContext,
+    context: &crate::network::request_context::RequestContext,
 ) -> CoordinatorContext {
     CoordinatorContext {
         api_version: context.version,

@@ -5,8 +5,8 @@
 
 mod coordinator;
 mod persister;
-mod wire;
+mod request_interface;
 
 pub(crate) use coordinator::ShareStates;
 pub(crate) use persister::Persister;
-pub(crate) use wire::StateApi;
+pub(crate) use request_interface::StateApi;

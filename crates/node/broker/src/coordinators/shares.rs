@@ -12,7 +12,7 @@ mod lock_timer;
 mod partitions;
 mod persister_client;
 mod read;
-mod record_constraints;
+mod key_order_and_delay;
 mod sessions;
 mod settings;
 mod share_partition;

@@ -13,7 +13,7 @@ mod resource_name_sets;
 
 use super::broker_handles::Shared;
 use super::link::Link;
-use super::source::Source;
+use super::source_cluster_requests::Source;
 use keld_config::{CARRIED_ACLS, is_carried_acls, link_option, links_of};
 use keld_controller::{Command, Reply};
 use keld_metadata::{ClusterImage, ConfigResource};

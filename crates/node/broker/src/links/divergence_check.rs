@@ -7,7 +7,7 @@
 
 use super::broker_handles::Shared;
 use super::link::Link;
-use super::{log_reads, source};
+use super::{local_replica_reads, source_cluster_requests};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use keld_client::{Client, ClientError};
@@ -46,7 +46,7 @@ pub(super) async fn of_topic(
             let there = there.ok_or_else(|| {
                 History::Conflict("the source has no such partition; add it there".to_owned())
             })?;
-            source::leader_of(topic, there).map_err(History::Unknown)
+            source_cluster_requests::leader_of(topic, there).map_err(History::Unknown)
         });
         let verdict = match leader {
             Ok(leader) => compare(shared, link.source.client(), &partition, &leader)
@@ -151,7 +151,7 @@ enum Sample {
 impl Check<'_> {
     async fn sample(&self, offset: Offset) -> Result<Sample, ClientError> {
         let unknown = |reason| Ok(Sample::Verdict(History::Unknown(reason)));
-        let Some(data) = source::first_batch(self.client, self.leader, offset).await? else {
+        let Some(data) = source_cluster_requests::first_batch(self.client, self.leader, offset).await? else {
             return unknown("the source's response lacks the partition".to_owned());
         };
         let no_overlap = Sample::NoOverlap { source_start: Offset::new(data.log_start_offset) };
@@ -161,12 +161,12 @@ impl Check<'_> {
             }
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(no_overlap),
-            code => return unknown(source::refusal(code, &self.leader.topic)),
+            code => return unknown(source_cluster_requests::refusal(code, &self.leader.topic)),
         }
         let bytes = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         let Some(remote) = first_of(bytes) else {
             // A source responds without records while it downloads them.
-            if source::is_remote(self.client, self.leader, offset).await? {
+            if source_cluster_requests::is_remote(self.client, self.leader, offset).await? {
                 return unknown(format!(
                     "the source is still reading offset {offset} from remote storage"
                 ));
@@ -188,7 +188,7 @@ impl Check<'_> {
             return Ok(None);
         }
         let read =
-            log_reads::read(self.shared, self.partition, offset, 1, PartitionLog::log_end_offset);
+            local_replica_reads::read(self.shared, self.partition, offset, 1, PartitionLog::log_end_offset);
         Ok(first_of(read.await?.bytes))
     }
 
@@ -201,7 +201,7 @@ impl Check<'_> {
             // The source has no end offset for an epoch above its current one.
             let asked = asked.min(self.leader.epoch);
             let query = [(self.leader, asked)];
-            let ends = source::epoch_ends(self.client, self.leader.broker, &query).await?;
+            let ends = source_cluster_requests::epoch_ends(self.client, self.leader.broker, &query).await?;
             let remote = match ends.into_iter().next().map(|(_, end)| end) {
                 Some(Ok(Some(remote))) if remote.leader_epoch <= asked => remote,
                 Some(Err(reason)) => return Ok(Err(reason)),

@@ -5,7 +5,7 @@ use super::broker_handles::Shared;
 use super::divergence_check;
 use super::link::{Link, NextFetch};
 use super::partition_fetch_state::PartitionFetch;
-use super::source::{self, FetchPosition};
+use super::source_cluster_requests::{self, FetchPosition};
 use crate::data_plane::replicas::fetchers::session::{self, Session};
 use futures_util::stream::{self, StreamExt};
 use keld_client::{Client, OffsetSpec};
@@ -69,7 +69,7 @@ impl Fetcher {
             (name.clone(), position)
         });
         let request = self.session.next(&positions.collect());
-        let response = match source::fetch(&self.client, self.leader, &request).await {
+        let response = match source_cluster_requests::fetch(&self.client, self.leader, &request).await {
             Ok(response) => response,
             Err(error) => {
                 self.session.restart();
@@ -192,7 +192,7 @@ impl Fetcher {
             ErrorCode::NONE => self.append(&fetch, data),
             ErrorCode::OFFSET_OUT_OF_RANGE => self.handle_out_of_range(&fetch).await,
             code => {
-                self.fail(&fetch, &source::refusal(code, &fetch.leader.topic));
+                self.fail(&fetch, &source_cluster_requests::refusal(code, &fetch.leader.topic));
                 if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED {
                     self.link.changed.notify_one();
                 }

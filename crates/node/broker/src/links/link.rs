@@ -1,7 +1,7 @@
 //! One link on this broker: its configuration, its state, and the mirror partitions that it fetches.
 
 use super::partition_fetch_state::{FetchTarget, PartitionFetch, PartitionFetchState};
-use super::source::Source;
+use super::source_cluster_requests::Source;
 use crate::common::node_context::NodeContext;
 use keld_config::LinkConfig;
 use keld_env::Monotonic;

@@ -1,7 +1,7 @@
 //! Computes the [`Digest`] of a local replica from its log, with each batch's CRC computed again.
 
 use super::broker_handles::Shared;
-use super::log_reads::{self, Batches};
+use super::local_replica_reads::{self, Batches};
 use keld_links::{Digest, DigestQuery, DigestedBatch};
 use keld_log::PartitionLog;
 use keld_record::stored_batches;
@@ -49,7 +49,7 @@ async fn look(
     digest: &mut Digest,
 ) -> Result<bool, String> {
     let end = move |log: &PartitionLog| log.high_watermark().min(to);
-    let batches = log_reads::read(shared, partition, digest.next, LOOK_BYTES, end).await?;
+    let batches = local_replica_reads::read(shared, partition, digest.next, LOOK_BYTES, end).await?;
     let mut extended = digest.clone();
     let work = move || (add(batches, to, &mut extended), extended);
     let added = shared.node_context.env.block("digest", work).await;

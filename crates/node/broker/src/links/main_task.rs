@@ -5,7 +5,7 @@ use super::broker_handles::Shared;
 use super::link::Link;
 use super::partition_fetch_state::FetchTarget;
 use super::topic_sync::TopicSync;
-use super::{acls, confirm_end_offsets, fetcher, offset_sync, source};
+use super::{acls, confirm_end_offsets, fetcher, offset_sync, source_cluster_requests};
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
 use keld_links::MirrorOptions;
@@ -137,7 +137,7 @@ fn target(
         return Err("the topic was deleted and recreated at the source".to_owned());
     }
     let there = topic.partitions.iter().find(|there| there.index == name.partition);
-    let leader = source::leader_of(topic, there.ok_or("the source has no such partition")?)?;
+    let leader = source_cluster_requests::leader_of(topic, there.ok_or("the source has no such partition")?)?;
     match leader.epoch < partition.leader_and_epoch().1 {
         true => Ok(FetchTarget { leader, epoch_min: marks.epoch_min }),
         false => Err(STARTING.to_owned()),

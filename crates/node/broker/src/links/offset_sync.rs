@@ -5,17 +5,17 @@
 //! stored with that offset (see `plan`). Restarts, coordinator changes and config changes therefore
 //! make no difference.
 
-mod consumers;
+mod committed_offsets;
 mod eligible_mirrors;
 mod group_listing;
 mod offset_bounds;
 mod pass_context;
 mod plan;
-mod shares;
+mod share_group_offsets;
 
 use super::broker_handles::Shared;
 use super::link::Link;
-use super::source::Source;
+use super::source_cluster_requests::Source;
 use crate::controller_client::OFFSETS_TOPIC;
 use eligible_mirrors::Mirrors;
 use futures_util::future::join_all;
@@ -184,8 +184,8 @@ fn is_serving(shared: &Shared, before: &Coordinators) -> bool {
 impl Pass<'_> {
     async fn sync(&self, visit: GroupSync) -> (GroupId, Result<(), GroupProblem>) {
         let result = match visit.kind {
-            GroupKind::Consumer => consumers::sync(self, &visit).await,
-            GroupKind::Share => shares::sync(self, &visit).await,
+            GroupKind::Consumer => committed_offsets::sync(self, &visit).await,
+            GroupKind::Share => share_group_offsets::sync(self, &visit).await,
         };
         (visit.group, result)
     }

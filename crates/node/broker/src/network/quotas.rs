@@ -7,7 +7,7 @@
 
 mod client_sampling;
 mod limits;
-mod topics;
+mod topic_byte_rates;
 mod usage;
 
 use crate::common::node_context::NodeContext;
@@ -27,7 +27,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use topics::TopicLimits;
+use topic_byte_rates::TopicLimits;
 pub(crate) use usage::QuotaDelay;
 use usage::{Rate, TokenBucket};
 

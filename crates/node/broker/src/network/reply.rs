@@ -1,6 +1,6 @@
 //! Handler replies and their encoding.
 
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::{RequestMetrics, RequestTimer, WaitKind};
 use bytes::Bytes;
 use keld_env::{BoxFuture, File, Monotonic};

@@ -8,7 +8,7 @@ mod trace_span_buffer;
 mod wait_times;
 
 use crate::common::node_context::NodeContext;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use keld_diagnostics::{LatencyBreakdown, Request, SLOW_MIN, SlowRequest, SlowRequestLog};
 use keld_env::Monotonic;
 use keld_types::{TopicId, Uuid};

@@ -5,20 +5,20 @@
 //! then asks the partitions' leaders. Whatever does not arrive in time is unknown.
 
 mod export;
-mod first_unread;
+mod first_unread_timestamp;
 mod kafka_exporter;
-mod leaders;
+mod partition_leader_queries;
 mod measurement;
 mod summary;
 
-use self::leaders::{Leaders, Offsets};
+use self::partition_leader_queries::{Leaders, Offsets};
 use self::measurement::{GroupLag, Measurement, PartitionLag, Position, TopicLag};
 use self::summary::Baselines;
 use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::{Persister, StateApi as _};
 use crate::data_plane::replicas::partitions::PartitionTable;
-use crate::tiering::storage::RemoteStorage;
+use crate::tiering::shared_handles::RemoteStorage;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use keld_coordinator::GroupPositions;
 use keld_diagnostics::{FirstUnread, LagReport, UnreadQuery, UnreadRecords};

@@ -4,7 +4,7 @@
 //! (connections, partitions, disks) are read at scrape time.
 
 mod certificates;
-mod kafka;
+mod jmx_compatible;
 mod mirrors;
 mod prometheus_text;
 mod quotas;
@@ -16,8 +16,8 @@ use crate::links::{FailoverStats, MirrorStats};
 use crate::network::quotas::QuotaStats;
 use crate::network::request_metrics::{ApiLabel, ApiLatencies, ApiLatency};
 use certificates::CertificateGauges;
-pub(crate) use kafka::{KafkaSnapshot, RaftStats, ReplicaStats};
-use keld_security::expiry::StoreEntry;
+pub(crate) use jmx_compatible::{KafkaSnapshot, RaftStats, ReplicaStats};
+use keld_security::certificate_expiry::StoreEntry;
 use mirrors::MirrorMetrics;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -112,7 +112,7 @@ pub(crate) struct Metrics {
     counters: Counters,
     mirrors: MirrorMetrics,
     tiering: TieringMetrics,
-    kafka: Mutex<kafka::PreviousScrape>,
+    kafka: Mutex<jmx_compatible::PreviousScrape>,
     pub(crate) cleaner: Arc<CleanerMetrics>,
 }
 
@@ -206,7 +206,7 @@ impl Metrics {
         let mut seen = self.kafka.lock().unwrap_or_else(PoisonError::into_inner);
         let apis: Vec<&ApiLatency> =
             self.times.apis().filter(|api| api.total.count() > 0).collect();
-        kafka::render(&mut seen, stats, &apis)
+        jmx_compatible::render(&mut seen, stats, &apis)
     }
 }
 

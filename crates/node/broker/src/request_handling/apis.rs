@@ -13,7 +13,7 @@ pub(crate) mod transactions;
 
 use crate::controller_client::is_forwarded;
 use crate::coordinators::share_state::ShareStates;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::authorization::{Authorize, authorize_and_handle};
 use crate::security::authorizer::RequiredAcl;
@@ -46,7 +46,7 @@ use keld_wire::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use keld_wire::{ApiKey, Decode as _, DecodeError, Decoder, RequestPreamble};
-use quorum::{QuorumApi, brokers, describe_quorum, envelope, raft_rpcs, raft_voters};
+use quorum::{QuorumApi, node_requests, describe_quorum, envelope, raft_rpcs, raft_voters};
 use records::{
     RecordsApi, delete_records, describe_producers, filtered_fetch, list_offsets,
     offset_for_leader_epoch, produce,
@@ -136,24 +136,24 @@ pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::BeginQuorumEpoch, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::begin_epoch) },
     Api { key: ApiKey::EndQuorumEpoch, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::end_epoch) },
     Api { key: ApiKey::DescribeQuorum, required_acl: RequiredAcl::Cluster(Operation::Describe), serve: |a, c, i| serve(&a.quorum, c, i, describe_quorum::handle) },
-    Api { key: ApiKey::AlterPartition, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::alter_partition) },
+    Api { key: ApiKey::AlterPartition, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, node_requests::alter_partition) },
     Api { key: ApiKey::UpdateFeatures, required_acl: RequiredAcl::Cluster(Operation::Alter), serve: |a, c, i| serve(&a.admin, c, i, update_features::handle) },
     Api { key: ApiKey::Envelope, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: serve_envelope },
     Api { key: ApiKey::FetchSnapshot, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::fetch_snapshot) },
     Api { key: ApiKey::DescribeCluster, required_acl: RequiredAcl::Cluster(Operation::Describe), serve: |a, c, i| serve(&a.cluster, c, i, describe_cluster::handle) },
     Api { key: ApiKey::DescribeProducers, required_acl: RequiredAcl::Topic(Operation::Read), serve: |a, c, i| serve(&a.records, c, i, describe_producers::handle) },
-    Api { key: ApiKey::BrokerRegistration, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::register_broker) },
-    Api { key: ApiKey::BrokerHeartbeat, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::heartbeat) },
+    Api { key: ApiKey::BrokerRegistration, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, node_requests::register_broker) },
+    Api { key: ApiKey::BrokerHeartbeat, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, node_requests::heartbeat) },
     Api { key: ApiKey::UnregisterBroker, required_acl: RequiredAcl::Cluster(Operation::Alter), serve: |a, c, i| serve(&a.admin, c, i, unregister_broker::handle) },
     Api { key: ApiKey::DescribeTransactions, required_acl: RequiredAcl::TransactionalId(Operation::Describe), serve: |a, c, i| serve(&a.transactions, c, i, describe_transactions::handle) },
     Api { key: ApiKey::ListTransactions, required_acl: RequiredAcl::TransactionalId(Operation::Describe), serve: |a, c, i| serve(&a.transactions, c, i, list_transactions::handle) },
-    Api { key: ApiKey::AllocateProducerIds, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::allocate_producer_ids) },
-    Api { key: ApiKey::ControllerRegistration, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::register_controller) },
+    Api { key: ApiKey::AllocateProducerIds, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, node_requests::allocate_producer_ids) },
+    Api { key: ApiKey::ControllerRegistration, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, node_requests::register_controller) },
     Api { key: ApiKey::ConsumerGroupHeartbeat, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve(&a.groups, c, i, consumer_group_heartbeat::handle) },
     Api { key: ApiKey::ConsumerGroupDescribe, required_acl: RequiredAcl::Group(Operation::Describe), serve: |a, c, i| serve(&a.groups, c, i, consumer_group_describe::handle) },
     Api { key: ApiKey::GetTelemetrySubscriptions, required_acl: RequiredAcl::Nothing, serve: |a, c, i| serve(&a.cluster, c, i, get_telemetry_subscriptions::handle) },
     Api { key: ApiKey::PushTelemetry, required_acl: RequiredAcl::Nothing, serve: |a, c, i| serve(&a.cluster, c, i, push_telemetry::handle) },
-    Api { key: ApiKey::AssignReplicasToDirs, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::assign_replicas) },
+    Api { key: ApiKey::AssignReplicasToDirs, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, node_requests::assign_replicas) },
     Api { key: ApiKey::ListConfigResources, required_acl: RequiredAcl::Cluster(Operation::DescribeConfigs), serve: |a, c, i| serve(&a.admin, c, i, list_config_resources::handle) },
     Api { key: ApiKey::DescribeTopicPartitions, required_acl: RequiredAcl::Topic(Operation::Describe), serve: |a, c, i| serve(&a.cluster, c, i, describe_topic_partitions::handle) },
     Api { key: ApiKey::ShareGroupHeartbeat, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve(&a.groups, c, i, share_group_heartbeat::handle) },

@@ -18,12 +18,12 @@ pub(crate) mod links;
 mod offsets;
 mod quorum;
 pub(crate) mod records;
-mod security;
+mod acls_and_credentials;
 mod share_groups;
 mod streams;
 mod transactions;
 
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::{Reply, ResponseEdit};
 use crate::security::authorizer::{Access, RequiredAcl};
 use keld_metadata::ClusterImage;

@@ -13,7 +13,7 @@ use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::{ControllerClient, is_forwarded};
 use crate::membership::liveness::Liveness;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::quotas::Quotas;
 use crate::network::reply::Reply;
 use crate::network::request_metrics::{RequestMetrics, RequestTimer};

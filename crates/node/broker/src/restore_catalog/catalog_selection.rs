@@ -1,8 +1,8 @@
 //! Finds the restore catalogs in the object store, and chooses the version that a restore uses.
 
-use super::objects::{read_version, store_problem, versions};
-use super::parts::{CatalogParts, overrides};
-use keld_catalog::{Id, Metadata, PlanRequest, Problem, Source, Storage, TopicEntry, keys};
+use super::object_io::{read_version, store_problem, versions};
+use super::broker_handles::{CatalogParts, overrides};
+use keld_catalog::{Id, Metadata, PlanRequest, Problem, Source, Storage, TopicEntry, object_keys};
 use keld_links::Origins;
 use keld_types::TopicName;
 use std::cmp::Reverse;
@@ -111,17 +111,17 @@ fn not_found(parts: &CatalogParts, request: &PlanRequest, all: &[CatalogVersions
 
 async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogVersions>, Problem> {
     let (store, mut all) = (parts.store(), Vec::new());
-    for name in store.list_directories(keys::CATALOGS).await.map_err(store_problem)? {
+    for name in store.list_directories(object_keys::CATALOGS).await.map_err(store_problem)? {
         let Some(id) = name.parse().ok().filter(|id| only.is_none_or(|only| only == *id)) else {
             continue;
         };
-        let metadata = versions(store, &keys::metadata(id)).await?;
-        let marks = versions(store, &keys::marks(id)).await?;
+        let metadata = versions(store, &object_keys::metadata(id)).await?;
+        let marks = versions(store, &object_keys::marks(id)).await?;
         if !metadata.is_empty() && !marks.is_empty() {
             all.push(CatalogVersions { id, metadata, marks });
         } else if marks.len() + metadata.len() > 1 {
             // A catalog that is just beginning has one version. More mean that objects are gone.
-            let directory = if marks.is_empty() { keys::marks(id) } else { keys::metadata(id) };
+            let directory = if marks.is_empty() { object_keys::marks(id) } else { object_keys::metadata(id) };
             let message = format!("the objects in {} are missing", store.location(&directory));
             return Err(Problem::new(
                 message,
@@ -136,7 +136,7 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
 impl CatalogVersions {
     async fn read(&self, parts: &CatalogParts, version: usize) -> Result<Metadata, Problem> {
         let time_ms = self.metadata[version];
-        let metadata = read_version(parts.store(), &keys::metadata(self.id), time_ms).await?;
+        let metadata = read_version(parts.store(), &object_keys::metadata(self.id), time_ms).await?;
         metadata.map_err(|reason| unreadable(reason, time_ms))
     }
 

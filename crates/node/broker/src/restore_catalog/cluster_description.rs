@@ -1,10 +1,10 @@
 //! Extracts the cluster description for the restore catalog from a metadata image, without secrets.
 
-use super::parts::overrides;
+use super::broker_handles::overrides;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::AUDIT_TOPIC;
 use keld_catalog::{AclEntry, Configs, Metadata, Quota, Settings, Storage, TopicEntry};
-use keld_config::{NodeConfig, Scope, TopicConfig, definition, describe};
+use keld_config::{NodeConfig, Scope, TopicConfig, definition, describe_configs};
 use keld_links::{MirrorOptions, REMOTE_ORIGIN, RESTORE_LINK, is_cluster_internal, is_link_option};
 use keld_metadata::{ClusterImage, ConfigResourceType, TopicImage};
 use keld_security::acl::Acl;
@@ -72,7 +72,7 @@ pub(super) fn storage_of(
 pub(super) fn topic_defaults(node_context: &NodeContext) -> Configs {
     let (layers, config) = (node_context.layers(), node_context.config());
     let entries =
-        describe::topic(&layers, &config, &Configs::new(), |name| INHERITED.contains(&name));
+        describe_configs::topic(&layers, &config, &Configs::new(), |name| INHERITED.contains(&name));
     entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
 }
 
@@ -160,7 +160,7 @@ pub(super) fn settings(image: &ClusterImage) -> Settings {
 
 fn is_portable(scope: Scope, name: &str) -> bool {
     // An unknown option counts as a secret.
-    !describe::is_secret(scope, name)
+    !describe_configs::is_secret(scope, name)
         && !is_link_option(name)
         && !name.ends_with(".throttled.rate")
         && !LOCAL_BROKER_OPTIONS.iter().any(|prefix| name.starts_with(prefix))

@@ -6,11 +6,11 @@
 //! has grown well beyond the compacted log, or can no longer be continued.
 
 use super::cluster_description::storage_of;
-use super::objects::store_problem;
-use super::parts::CatalogParts;
+use super::object_io::store_problem;
+use super::broker_handles::CatalogParts;
 use bytes::{Bytes, BytesMut};
 use keld_catalog::{
-    Chunk, DeletedTopic, Generation, Id, PartitionKey, Problem, Storage, generations, keys,
+    Chunk, DeletedTopic, Generation, Id, PartitionKey, Problem, Storage, generations, object_keys,
 };
 use keld_log::ReadBounds;
 use keld_object_store::ObjectStore;
@@ -169,7 +169,7 @@ impl Copier {
             let (bytes, end) =
                 self.parts.on_log(move || read(&source, start, log.high_watermark)).await?;
             chunk = Chunk { start, end, written_ms: now_ms, bytes: bytes.len() as u64, ..chunk };
-            let name = format!("{}/{}", keys::copies(key), chunk.name());
+            let name = format!("{}/{}", object_keys::copies(key), chunk.name());
             store.put(&name, bytes).await.map_err(store_problem)?;
             (state.last, state.chunks, state.bytes) =
                 (Some(chunk), state.chunks + 1, state.bytes + chunk.bytes);
@@ -255,7 +255,7 @@ pub(super) async fn list(
     store: &dyn ObjectStore,
     key: PartitionKey,
 ) -> Result<Vec<Chunk>, Problem> {
-    let objects = store.list(&keys::copies(key), "").await.map_err(store_problem)?;
+    let objects = store.list(&object_keys::copies(key), "").await.map_err(store_problem)?;
     Ok(objects.iter().filter_map(|object| Chunk::parse(&object.name, object.bytes)).collect())
 }
 
@@ -288,7 +288,7 @@ async fn delete(
 ) -> Result<(), Problem> {
     for chunk in chunks {
         store
-            .delete(&format!("{}/{}", keys::copies(key), chunk.name()))
+            .delete(&format!("{}/{}", object_keys::copies(key), chunk.name()))
             .await
             .map_err(store_problem)?;
     }

@@ -4,7 +4,7 @@
 
 use super::cluster_description::storage_of;
 use super::compacted_log_copier::Copier;
-use super::parts::CatalogParts;
+use super::broker_handles::CatalogParts;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_catalog::{
     CommitsReport, CommittedOffset, GroupOffsets, Id, JournalPosition, OffsetsReport,

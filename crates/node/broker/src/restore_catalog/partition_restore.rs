@@ -7,11 +7,11 @@
 //! partition.
 
 use super::compacted_log_copier;
-use super::objects::read;
-use super::parts::{CatalogParts, cluster_problem};
+use super::object_io::read;
+use super::broker_handles::{CatalogParts, cluster_problem};
 use super::segment_listing::{ListedSegment, Listing};
 use bytes::{Bytes, BytesMut};
-use keld_catalog::{Problem, generation_for, generations, keys};
+use keld_catalog::{Problem, generation_for, generations, object_keys};
 use keld_links::Origins;
 use keld_record::stored_batches;
 use keld_replication::{Fetched, MirrorPosition, Partition};
@@ -128,7 +128,7 @@ impl Replay<'_> {
         let (store, key) =
             (self.parts.store(), (topic.into(), self.partition.id().partition.get()));
         let (directory, all) =
-            (keys::copies(key), generations(compacted_log_copier::list(store, key).await?));
+            (object_keys::copies(key), generations(compacted_log_copier::list(store, key).await?));
         let generation = generation_for(&all, range.end.get()).ok_or_else(|| {
             lost(format!(
                 "{} has no copy that reaches offset {}",

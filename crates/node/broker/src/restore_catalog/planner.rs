@@ -2,14 +2,14 @@
 
 use super::catalog_selection::{self, Selection, unreadable};
 use super::cluster_description;
-use super::jobs::Progress;
-use super::objects::{read_version, store_problem};
-use super::parts::{CatalogParts, overrides};
+use super::background_queries::Progress;
+use super::object_io::{read_version, store_problem};
+use super::broker_handles::{CatalogParts, overrides};
 use super::restorable_offsets::{Survey, SurveyRequest};
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
     Configs, Cut, GroupOffsets, Id, Limit, Mark, PartitionKey, PartitionPlan, Plan, PlanRequest,
-    Problem, Settings, Storage, Target, TopicEntry, TopicPlan, keys,
+    Problem, Settings, Storage, Target, TopicEntry, TopicPlan, object_keys,
 };
 use keld_links::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK,
@@ -115,7 +115,7 @@ impl<'a> Planner<'a> {
     /// damaged mark counts as missing, unless it is the one being restored.
     async fn read_marks(&mut self, count: usize) -> Result<(), Problem> {
         let (times, directory) =
-            (&self.selection.mark_times, keys::marks(self.selection.source.id));
+            (&self.selection.mark_times, object_keys::marks(self.selection.source.id));
         for _ in 0..count.min(self.unread_marks) {
             self.unread_marks -= 1;
             let time_ms = times[self.unread_marks];
@@ -174,7 +174,7 @@ impl<'a> Planner<'a> {
         let mut newest = None;
         if source.newest_ms != mark.time_ms {
             newest =
-                read_version::<Mark>(store, &keys::marks(source.id), source.newest_ms).await?.ok();
+                read_version::<Mark>(store, &object_keys::marks(source.id), source.newest_ms).await?.ok();
         }
         let (mut owners, mut requests) = (Vec::new(), Vec::new());
         for (owner, draft) in drafts.iter().enumerate() {

@@ -3,7 +3,7 @@
 use super::compacted_log_copier;
 use super::segment_listing::Listing;
 use keld_catalog::{
-    Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations, keys,
+    Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations, object_keys,
 };
 use keld_links::Origins;
 use keld_object_store::ObjectStore;
@@ -131,7 +131,7 @@ impl SurveyRequest<'_> {
         let resumed = copies.last().and_then(|it| it.resumes_at).unwrap_or(0);
         let expected_end = self.newest.stored.max(resumed).min(limit);
         let loss = (end < expected_end).then(|| {
-            let directory = store.location(&keys::copies(self.key));
+            let directory = store.location(&object_keys::copies(self.key));
             format!(
                 "offsets {end} to {} are lost: an object in {directory} is missing",
                 expected_end - 1

@@ -4,7 +4,7 @@
 
 use super::cluster_description::is_restoring;
 use super::partition_restore::Replay;
-use super::parts::CatalogParts;
+use super::broker_handles::CatalogParts;
 use keld_catalog::{AdoptionState, AdoptionStatus};
 use keld_links::Origins;
 use keld_metadata::ConfigResourceType;

@@ -1,6 +1,6 @@
 //! Finds a tiered partition's segments in the store, from their manifests alone.
 
-use super::objects::{read, store_problem};
+use super::object_io::{read, store_problem};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use keld_catalog::{Problem, StoredSegment, gaps, segment_chain};
 use keld_links::Origins;

@@ -6,15 +6,15 @@
 //! its own topics.
 
 use super::compacted_log_copier::{self, Copier};
-use super::objects::{read_version, store_problem, versions, write_version};
-use super::parts::{CatalogParts, cluster_problem, overrides};
+use super::object_io::{read_version, store_problem, versions, write_version};
+use super::broker_handles::{CatalogParts, cluster_problem, overrides};
 use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures_util::future::join_all;
 use keld_catalog::{
     CatalogQuery, CatalogResponse, DeletedTopic, Id, Mark, MarkBuilder, Metadata, Problem, Round,
-    Storage, keys,
+    Storage, object_keys,
 };
 use keld_links::Origins;
 use keld_metadata::{ClusterImage, ConfigResourceType};
@@ -160,7 +160,7 @@ impl Writer {
         let swept = self.sweep(&image, stored.metadata.as_ref(), &mut metadata).await;
         if stored.metadata.as_ref() != Some(&metadata) {
             stored.last_ms = time_ms;
-            write_version(store, &keys::metadata(stored.id), time_ms, &metadata).await?;
+            write_version(store, &object_keys::metadata(stored.id), time_ms, &metadata).await?;
             stored.metadata_times.push_back(time_ms);
             stored.metadata = Some(metadata);
         }
@@ -168,12 +168,12 @@ impl Writer {
             return swept.map(|()| builder.is_complete());
         };
         stored.last_ms = time_ms;
-        write_version(store, &keys::marks(stored.id), time_ms, &mark).await?;
+        write_version(store, &object_keys::marks(stored.id), time_ms, &mark).await?;
         stored.mark_times.push_back(time_ms);
         builder.written(mark);
         let before_ms = now_ms.saturating_sub(parts.node_context.config().catalog.retention_ms);
-        self.prune(&keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
-        self.prune(&keys::metadata(stored.id), &mut stored.metadata_times, before_ms).await?;
+        self.prune(&object_keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
+        self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms).await?;
         swept.map(|()| builder.is_complete())
     }
 
@@ -258,14 +258,14 @@ impl Writer {
         self.parts.remote.store.may_write().await.map_err(store_problem)?;
         let id =
             Id::from(self.parts.remote.metadata.ensure_topic().await.map_err(cluster_problem)?);
-        let metadata_times = versions(store, &keys::metadata(id)).await?;
-        let mark_times = versions(store, &keys::marks(id)).await?;
+        let metadata_times = versions(store, &object_keys::metadata(id)).await?;
+        let mark_times = versions(store, &object_keys::marks(id)).await?;
         let mut metadata = None;
         if let Some(time_ms) = metadata_times.last() {
-            metadata = read_version(store, &keys::metadata(id), *time_ms).await?.ok();
+            metadata = read_version(store, &object_keys::metadata(id), *time_ms).await?.ok();
         }
         if let Some(time_ms) = mark_times.last()
-            && let Ok(mark) = read_version::<Mark>(store, &keys::marks(id), *time_ms).await?
+            && let Ok(mark) = read_version::<Mark>(store, &object_keys::marks(id), *time_ms).await?
         {
             builder.resume(mark);
         }
@@ -347,7 +347,7 @@ impl Writer {
             }
             self.parts
                 .store()
-                .delete(&keys::version(directory, times[0]))
+                .delete(&object_keys::version(directory, times[0]))
                 .await
                 .map_err(store_problem)?;
             times.pop_front();

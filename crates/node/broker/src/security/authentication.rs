@@ -19,7 +19,7 @@ use keld_net::{
     Account, ConnectionHandshake, HandlerResponse, Outcome, PendingConnection, Session,
 };
 use keld_security::certificate::Certificate;
-use keld_security::mapping::MappingRules;
+use keld_security::principal_mapping::MappingRules;
 use keld_transport::ReadBuffer;
 use keld_transport::tls::{InvalidSecurityConfig, Refused, TlsAcceptor, TlsStream};
 use keld_types::{AuthMethod, Principal};

@@ -7,7 +7,7 @@ use super::data_path::named;
 use super::support::{Client, World, batch};
 use crate::controller_client::{ControllerClient, TopicCreator};
 use crate::coordinators::shares::{Shares, StatePersister};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::apis::shares::{SharesApi, share_acknowledge, share_fetch};
 use crate::tiering::reader::RemoteReader;

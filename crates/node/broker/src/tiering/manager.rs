@@ -5,13 +5,13 @@
 //! after a failure. A round without work sends no request to the store.
 
 use super::deletion::Deleter;
-use super::faults::{FaultSlot, PartitionWork, StoreWork};
+use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata_follower::MetadataFollower;
 use super::obsolete_segments::Sweeper;
 use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
-use super::replica_view::topic_config;
-use super::storage::RemoteStorage;
-use super::store::PrefixOwner;
+use super::planner_input::topic_config;
+use super::shared_handles::RemoteStorage;
+use super::object_store_access::PrefixOwner;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, LoadedDelta};

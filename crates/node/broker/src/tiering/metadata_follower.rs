@@ -1,7 +1,7 @@
 //! Keeps [`RemoteMetadata`] current with one long-polling fetch per leader, and saves snapshots of
 //! it, so that a restart reads only new records.
 
-use super::faults::{FaultSlot, Faults, StoreWork};
+use super::fault_status::{FaultSlot, Faults, StoreWork};
 use super::metadata::{MetadataError, RETRY_BACKOFF, RemoteMetadata};
 use super::metadata_client::{MetadataClient, MetadataLeader};
 use crate::common::node_context::NodeContext;

@@ -7,9 +7,9 @@
 
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
 use super::metadata::route;
-use super::replica_view::topic_config;
+use super::planner_input::topic_config;
 use super::segment_adoption::Heirs;
-use super::storage::RemoteStorage;
+use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;

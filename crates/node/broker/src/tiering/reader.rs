@@ -6,21 +6,21 @@
 //! outlives the request that started it.
 
 mod aborted_transactions;
-mod bootstrap;
+mod log_start_state;
 mod cache;
 mod chunk;
 mod download;
 mod error;
 mod handle;
-mod layout;
+mod chunk_layout;
 mod local_store_reads;
 mod lru_map;
-mod offsets;
+mod list_offsets;
 mod read_ahead;
 mod recent_reads;
-mod records;
+mod batch_reads;
 
 pub(crate) use error::{Blocked, Deferred, Wakeup};
 pub(crate) use handle::RemoteReader;
-pub(crate) use offsets::{OffsetLookup, TieredQuery};
-pub(crate) use records::read_of;
+pub(crate) use list_offsets::{OffsetLookup, TieredQuery};
+pub(crate) use batch_reads::read_of;

@@ -2,12 +2,12 @@
 //! one upload. The planner decides each step from a fresh view of the log and the remote segments.
 
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
-use super::faults::{FaultSlot, PartitionWork, StoreWork};
-use super::limits::ConcurrencyLimit;
+use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
+use super::background_work_limits::ConcurrencyLimit;
 use super::metadata::MetadataLoading;
-use super::replica_view::{ReplicaView, policy_of, topic_config};
+use super::planner_input::{ReplicaView, policy_of, topic_config};
 use super::segment_adoption::is_adopting;
-use super::storage::RemoteStorage;
+use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use super::upload::Uploader;
 use keld_diagnostics::FaultKind;

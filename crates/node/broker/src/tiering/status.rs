@@ -1,8 +1,8 @@
 //! Builds the broker's tiered storage status, for diagnostics queries and metrics.
 
 use super::reader::RemoteReader;
-use super::replica_view::ReplicaView;
-use super::storage::RemoteStorage;
+use super::planner_input::ReplicaView;
+use super::shared_handles::RemoteStorage;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_diagnostics::{

@@ -1,6 +1,6 @@
 //! The errors of tiering tasks: segment uploads, and deletions of local and remote segments.
 
-use super::faults::kind_of;
+use super::fault_status::kind_of;
 use super::metadata::MetadataError;
 use keld_diagnostics::FaultKind;
 use keld_object_store::StoreError;

@@ -7,7 +7,7 @@
 
 use super::block_index::BlockIndexes;
 use super::error::CompactError;
-use super::filter::{
+use super::batch_retention::{
     Decision, FilterBuffers, FilterError, FilterOutcome, FilterRules, Payload, RecordCounts,
     RecordFilter, empty,
 };
@@ -15,7 +15,7 @@ use super::key_map::{KeyMap, NewestRecord};
 use super::options::{CompactOptions, CompactStats, Step};
 use super::plan::{CompactionPlan, SourceSegment};
 use super::reader::BatchReader;
-use super::records::take_record;
+use super::record_parser::take_record;
 use super::retained_offsets::RetainedOffsets;
 use super::segment_groups::{SegmentSizes, group};
 use super::segment_writer::{SegmentWriter, open, suffixed_path};

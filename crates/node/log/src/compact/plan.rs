@@ -2,7 +2,7 @@
 //! when the compaction starts.
 
 use super::error::CompactError;
-use super::filter::LastOfProducer;
+use super::batch_retention::LastOfProducer;
 use crate::config::LogConfig;
 use crate::directory_state::DirectoryState;
 use crate::file_names::SegmentFile;

@@ -8,7 +8,7 @@ use super::block_index::SelectedRanges;
 use super::error::CompactError;
 use super::plan::{BatchLocation, CompactionPlan, SourceSegment};
 use super::read_buffer::ReadBuffer;
-use super::records::take_record;
+use super::record_parser::take_record;
 use super::segment_writer::open;
 use crate::file_names::SegmentFile;
 use bytes::Bytes;

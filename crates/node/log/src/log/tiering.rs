@@ -8,7 +8,7 @@
 
 use super::PartitionLog;
 use super::retention::{PendingDeletions, locked};
-use super::snapshot_source::{Snapshot, SnapshotSource};
+use super::boundary_producer_snapshot::{Snapshot, SnapshotSource};
 use crate::checkpoint;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;

@@ -1,6 +1,6 @@
 //! Validates an append against one producer's state and computes the change before any write.
 
-use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
+use super::producer_state::{BatchMetadata, ProducerEntry, RecentBatches};
 use crate::error::AppendError;
 use keld_record::BatchHeader;
 use keld_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};

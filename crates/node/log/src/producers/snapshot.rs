@@ -10,7 +10,7 @@
 //! delta i32, timestamp i64, coordinator epoch i32, first offset of the open transaction i64 (−1 if
 //! none). Only a producer's last batch is stored.
 
-use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
+use super::producer_state::{BatchMetadata, ProducerEntry, RecentBatches};
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 
 /// Size limit in bytes for reading a producer snapshot: enough for about twenty million producers.

@@ -1,6 +1,6 @@
 //! Tests duplicate detection and sequence checks against a model that keeps every batch.
 
-use super::entry::BATCHES_MAX;
+use super::producer_state::BATCHES_MAX;
 use super::*;
 use crate::error::AppendError;
 use keld_record::{Attributes, BatchHeader};

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, header};
 use keld_config::Secret;
 use keld_types::base64;
 
-use super::backend::AuthenticationError;
+use super::node_security_interface::AuthenticationError;
 
 /// The maximum length of an `Authorization` header. Tokens that list many groups reach 16 KiB.
 const HEADER_BYTES_MAX: usize = 64 << 10;

@@ -9,7 +9,7 @@ use keld_env::Env;
 use keld_security::jwt::TokenOwner;
 use keld_types::Principal;
 
-use super::backend::{
+use super::node_security_interface::{
     AuthenticationError, AuthenticationMethods, SecurityBackend, SecurityEvent, Unsecured,
 };
 use super::credentials::Credentials;
@@ -17,9 +17,9 @@ use super::endpoint::Endpoint;
 use super::identity::Identity;
 use super::origin::OriginPolicy;
 use super::rejection::Rejection;
-use super::route::{Rule, on_cluster, on_topic};
-use super::verifier::{Proof, Verifier};
-use crate::peer::Peer;
+use super::route_table::{Rule, on_cluster, on_topic};
+use super::credential_verifier::{Proof, Verifier};
+use crate::connection_info::Peer;
 
 /// The access control that all HTTP endpoints of a node share. Cheap to clone.
 #[derive(Clone, Debug)]

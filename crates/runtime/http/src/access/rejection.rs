@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use keld_security::acl::{AclOperation, ResourceType};
 use keld_types::Principal;
 
-use super::backend::AuthenticationMethods;
+use super::node_security_interface::AuthenticationMethods;
 
 /// The reason why a request is not admitted. `Display` is the message for the client.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -2,7 +2,7 @@
 
 use super::error::{InvalidSecurityConfig, describe};
 use super::keystore::Keystore;
-use super::parameters::{WallClock, provider, versions};
+use super::versions_and_ciphers::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
 use super::store_files::StoreFiles;
 use super::stream::{SEND_BYTES, TlsStream};

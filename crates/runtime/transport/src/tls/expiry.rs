@@ -8,7 +8,7 @@ use super::truststore::Truststore;
 use keld_config::{ClientAuth, NodeConfig, SslOptions, StoreOptions};
 use keld_env::Disk;
 use keld_security::certificate::Certificate;
-use keld_security::expiry::{CertificateExpiry, CertificateRole, StoreEntry};
+use keld_security::certificate_expiry::{CertificateExpiry, CertificateRole, StoreEntry};
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 

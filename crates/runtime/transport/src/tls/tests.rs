@@ -4,7 +4,7 @@ use super::*;
 use keld_config::{ClientAuth, SslOptions, StoreOptions};
 use keld_env::sim::{Simulation, WALL_START_MS};
 use keld_env::{Address, Env, File, Listener, OpenMode, Stream};
-use keld_security::issuer::{self, Request};
+use keld_security::certificate_authority::{self, Request};
 use ring::rand::SystemRandom;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -18,7 +18,7 @@ const UNTIL_MS: i64 = FROM_MS + 3000 * 86_400_000;
 
 /// A test CA and its certificate in PEM.
 struct Authority {
-    signer: issuer::Authority<'static>,
+    signer: certificate_authority::Authority<'static>,
     pem: String,
 }
 
@@ -26,7 +26,7 @@ impl Authority {
     fn new(name: &str) -> Self {
         let random: &'static SystemRandom = Box::leak(Box::new(SystemRandom::new()));
         let request = Request { name, hosts: &[], from_ms: 0, until_ms: UNTIL_MS };
-        let (signer, kept) = issuer::Authority::new(&request, random).expect("an authority");
+        let (signer, kept) = certificate_authority::Authority::new(&request, random).expect("an authority");
         Self { signer, pem: kept.certificate }
     }
 

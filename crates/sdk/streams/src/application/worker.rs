@@ -8,7 +8,7 @@
 //! ```
 
 mod commit;
-mod input;
+mod input_partitions;
 mod membership;
 
 use super::ApplicationError;
@@ -19,7 +19,7 @@ use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::Topic;
 use commit::Transaction;
-use input::{Input, Inputs};
+use input_partitions::{Input, Inputs};
 use keld_client::{
     Admin, Client, ClientError, Consumer, ConsumerRecord, OffsetSpec, ProducerConfig,
     TransactionConfig, TransactionError, TransactionalProducer,

@@ -1,6 +1,6 @@
 //! Store entries, and the store kinds that determine how entries are indexed and expired.
 
-use super::keys::{Raw, session_of, window_of};
+use super::key_layout::{Raw, session_of, window_of};
 
 /// A serialized value and its timestamp.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 //! A store's in-memory entries, by key.
 
 use super::entry::Entry;
-use super::keys::Raw;
+use super::key_layout::Raw;
 use indexmap::IndexMap;
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -5,7 +5,7 @@
 //! their on-disk format, which avoids an allocation per record. The thread that writes them to disk
 //! sorts them.
 
-use super::keys::Raw;
+use super::key_layout::Raw;
 use super::size;
 
 /// The size in bytes of each memory block that buffers changelog values during a state restore.

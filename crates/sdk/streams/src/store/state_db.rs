@@ -14,7 +14,7 @@
 use super::Changes;
 use super::compaction::{CompactionGate, CompactionPause};
 use super::entry::{Entry, Kind};
-use super::keys::Raw;
+use super::key_layout::Raw;
 use fjall::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 use fjall::config::BlockSizePolicy;
 use fjall::{Database, KeyspaceCreateOptions};

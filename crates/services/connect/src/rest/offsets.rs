@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 
 use super::connector_info::pipe;
 use super::error::{RestError, RestResult};
-use super::lifecycle::PipeEditor;
+use super::pause_resume_restart::PipeEditor;
 use crate::config_store::make_topic;
 use crate::pipe_context::group_id;
 use crate::pipe_transactions::PipeTransactions;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use jiff::fmt::rfc2822::DateTimeParser;
 use keld_env::Clock;
-use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, time};
+use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, timestamps};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
@@ -237,7 +237,7 @@ impl HttpSink {
             "id": format!("{}/{}/{}", item.topic, item.partition, item.offset),
             "source": format!("keld/{}", self.pipe),
             "type": item.topic,
-            "time": time::text(item.timestamp_ms.saturating_mul(1_000_000)),
+            "time": timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)),
             "data": value(item),
         })
     }

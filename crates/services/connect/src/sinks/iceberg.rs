@@ -10,7 +10,7 @@ pub(crate) mod rename_column;
 mod rest_catalog;
 mod rest_client;
 mod settings;
-mod source_types;
+mod postgres_column_types;
 mod storage;
 mod writer;
 
@@ -26,7 +26,7 @@ use keld_tables::{Mode, Record, TypeHint, has_partial_key_change};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::settings::{KIND, Settings};
-use self::source_types::SourceTypes;
+use self::postgres_column_types::SourceTypes;
 use self::writer::{PartitionBuffer, TableWriter};
 use crate::connector_traits::{
     Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_env::Clock;
-use keld_pipes::{Item, Kind, Payload, Setting, SettingType, lossless_text, time};
+use keld_pipes::{Item, Kind, Payload, Setting, SettingType, lossless_text, timestamps};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -216,7 +216,7 @@ impl OpenSearchSink {
             return Ok(format!("{}\n{document}\n", json!({ "index": target })));
         }
         if document.get("@timestamp").is_none() {
-            document["@timestamp"] = time::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
+            document["@timestamp"] = timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
         }
         Ok(format!("{}\n{document}\n", json!({ "create": target })))
     }

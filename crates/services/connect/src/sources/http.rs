@@ -15,7 +15,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use keld_http::unescaped;
-use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, http_bodies};
+use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, json_request_bodies};
 use serde_json::{Map, Value, json};
 
 use crate::connector_traits::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
@@ -52,7 +52,7 @@ fn run(ctx: SourceContext) -> SourceFuture {
 }
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-    Ok(posted(options, http_bodies::values(body)?, now_ns)
+    Ok(posted(options, json_request_bodies::values(body)?, now_ns)
         .into_iter()
         .map(Posted::into_item)
         .collect())
@@ -123,13 +123,13 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
         "application/x-www-form-urlencoded" if !looks_like_json => Ok(vec![form(body)]),
         "text/plain" => {
             // Browsers send JSON as plain text, but log lines also start with brackets.
-            if looks_like_json && let Ok(values) = http_bodies::values(body) {
+            if looks_like_json && let Ok(values) = json_request_bodies::values(body) {
                 return Ok(values);
             }
             let text = keld_config::Text::of_bytes(body.to_vec()).text;
             Ok(text.lines().filter(|line| !line.is_empty()).map(Value::from).collect())
         }
-        _ => Ok(http_bodies::values(body)?),
+        _ => Ok(json_request_bodies::values(body)?),
     }
 }
 

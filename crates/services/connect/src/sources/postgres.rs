@@ -9,7 +9,7 @@
 //!
 //! Records and the position are written in one transaction. The LSN is confirmed to the server afterwards.
 
-mod catalog;
+mod system_catalogs;
 mod checkpoint;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
@@ -200,7 +200,7 @@ impl<'a> Session<'a> {
             created => created?,
         };
         // If the snapshot is interrupted, the slot still has the deletes of the rows written so far.
-        let tables = catalog::tables(&mut self.control, self.publications.scope()).await?;
+        let tables = system_catalogs::tables(&mut self.control, self.publications.scope()).await?;
         self.checkpoint.pending =
             tables.iter().filter(|it| it.is_logged).map(|it| it.oid).collect();
         self.checkpoint.position = Some(WalPosition { end: snapshot.lsn, ..Default::default() });

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::calendar::{self, DAY_US};
+use super::date_conversion::{self, DAY_US};
 
 const BOOLEAN: u32 = 16;
 const BYTES: u32 = 17;
@@ -201,13 +201,13 @@ impl Type {
     /// Converts a value of this type from PostgreSQL's text format to JSON. Returns `None` if the
     /// caller should use the text unchanged as a JSON string.
     pub(crate) fn value(self, text: &str) -> Option<Value> {
-        let count = |text: &str| Some(calendar::parse_us(text)?.div_euclid(self.unit_us()).into());
+        let count = |text: &str| Some(date_conversion::parse_us(text)?.div_euclid(self.unit_us()).into());
         match self.id {
             BOOLEAN => Some((text == "t").into()),
             BIGINT | SMALLINT | INTEGER | OID => text.parse::<i64>().ok().map(Value::from),
             REAL | DOUBLE => text.parse::<f64>().ok().filter(|it| it.is_finite()).map(Value::from),
             DATE => infinity(&INFINITE_DATES, text)
-                .or_else(|| calendar::parse_days(text).map(Value::from)),
+                .or_else(|| date_conversion::parse_days(text).map(Value::from)),
             TIME if text == "24:00:00" => count("1970-01-02 00:00:00"),
             TIME => count(&format!("1970-01-01 {text}")),
             TIMESTAMP => {
@@ -217,7 +217,7 @@ impl Type {
             // The connection's time zone is UTC.
             TIMESTAMP_WITH_ZONE => {
                 let digits = usize::try_from(self.modifier).unwrap_or(6).min(6);
-                calendar::to_iso(text, digits).map(Value::from)
+                date_conversion::to_iso(text, digits).map(Value::from)
             }
             BYTES => {
                 let digits = text.strip_prefix("\\x")?;
@@ -263,15 +263,15 @@ impl Type {
         match self.id {
             DATE => infinite(&INFINITE_DATES)
                 .or_else(|| infinite(&OLD_INFINITE_DATE))
-                .or_else(|| calendar::format_date(value.as_i64()?, "").map(Value::from)),
+                .or_else(|| date_conversion::format_date(value.as_i64()?, "").map(Value::from)),
             TIME if us() == Some(DAY_US) => Some("24:00:00".into()),
-            TIME => calendar::format_time(us()?).map(Value::from),
+            TIME => date_conversion::format_time(us()?).map(Value::from),
             INTERVAL => Some(format!("{} microseconds", value.as_i64()?).into()),
             TIMESTAMP => infinite(&INFINITE_US).or_else(|| infinite(&INFINITE_MS)).or_else(|| {
-                let time = format!(" {}", calendar::format_time(us()?.rem_euclid(DAY_US))?);
-                calendar::format_date(us()?.div_euclid(DAY_US), &time).map(Value::from)
+                let time = format!(" {}", date_conversion::format_time(us()?.rem_euclid(DAY_US))?);
+                date_conversion::format_date(us()?.div_euclid(DAY_US), &time).map(Value::from)
             }),
-            TIMESTAMP_WITH_ZONE => calendar::from_iso(value.as_str()?).map(Value::from),
+            TIMESTAMP_WITH_ZONE => date_conversion::from_iso(value.as_str()?).map(Value::from),
             // The sink casts a document from its text, which keeps `null` and the formatting.
             JSON | JSONB => match value {
                 Value::Null => None,

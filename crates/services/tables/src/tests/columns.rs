@@ -114,7 +114,7 @@ fn a_file_that_is_larger_than_its_first_read_is_fetched_by_range() {
     let text = |n: u32| {
         (0..40)
             .map(|it| {
-                keld_types::base64::encode(&crate::row_index::key_hash(
+                keld_types::base64::encode(&crate::key_positions::key_hash(
                     &(n * 40 + it).to_le_bytes(),
                 ))
             })

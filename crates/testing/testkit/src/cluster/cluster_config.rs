@@ -2,7 +2,7 @@
 
 use crate::controller_layout::Layout;
 use crate::node::Broker;
-use crate::node_identity::Roles;
+use crate::node_id_and_roles::Roles;
 use crate::small_disk::SmallDisk;
 
 /// The configuration of one node.

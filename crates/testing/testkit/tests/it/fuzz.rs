@@ -1,12 +1,12 @@
 //! Mutation fuzzing of parsers for untrusted input and user files. None may panic, hang or use
-//! unbounded memory. Requests are tested in `crates/formats/wire/tests/it/hostile.rs`.
+//! unbounded memory. Requests are tested in `crates/formats/wire/tests/it/malformed_input.rs`.
 //!
 //! `cargo xtask fuzz` runs more and different cases, for hours.
 
 mod pipe_inputs;
 
 use crate::script_replacements::coordinator_records;
-use crate::seeded::Seeded;
+use crate::seeded_random::Seeded;
 use bytes::Bytes;
 use keld_config::{NodeConfig, Properties};
 use keld_coordinator::{
@@ -18,10 +18,10 @@ use keld_record::{
     stored_batches, validate,
 };
 use keld_security::certificate::Certificate;
-use keld_security::issuer::{Authority, Request};
+use keld_security::certificate_authority::{Authority, Request};
 use keld_security::jaas::Login;
 use keld_security::jwt::{JsonWebKeySet, JwtValidationConfig, TokenOwner};
-use keld_security::mapping::MappingRules;
+use keld_security::principal_mapping::MappingRules;
 use keld_security::sasl::scram::{ITERATIONS_MIN, ScramCredential, ScramHash};
 use keld_security::sasl::{
     ClientCredentials, ClientExchange, CredentialStore, Exchange, Mechanism, Step,

@@ -1,7 +1,7 @@
 //! Kafka's tools and kcat must print the same output against Keld and Apache Kafka.
 
 use crate::support::unique;
-use crate::{command_comparison, tasks};
+use crate::{command_comparison, cli_doc_tasks};
 use keld_testkit::{Broker, NodeOptions, TestNode, ToolOutput, Tools, eventually, setup};
 use std::fs;
 use std::path::Path;
@@ -362,7 +362,7 @@ fn everyday_tasks(kafka: &TestNode) {
     let folder = kafka.directory().join("everyday");
     fs::create_dir_all(&folder).expect("a folder");
     let keld = setup::keld_binary().expect("the binary");
-    tasks::do_all(&keld, &folder, &kafka.bootstrap());
+    cli_doc_tasks::do_all(&keld, &folder, &kafka.bootstrap());
 }
 
 /// Checks that the outputs of Kafka's command-line tools contain the expected text. Comparing the

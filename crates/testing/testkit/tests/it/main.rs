@@ -15,7 +15,7 @@ mod consumer_groups;
 mod crash_recovery;
 mod dashboards;
 mod differential;
-mod ecosystem;
+mod ecosystem_applications;
 mod fuzz;
 mod kafka_tools;
 mod links;
@@ -27,25 +27,25 @@ mod quorum;
 mod raw_requests;
 mod registry;
 mod rest_proxy;
-#[path = "../../../../../xtask/src/schema.rs"]
-mod schema;
+#[path = "../../../../../xtask/src/message_schema_format.rs"]
+mod message_schema_format;
 mod script_replacements;
 mod security;
-#[path = "../../../../formats/wire/tests/it/seeded.rs"]
-mod seeded;
+#[path = "../../../../formats/wire/tests/it/seeded_random.rs"]
+mod seeded_random;
 mod shares;
 mod shutdown;
 mod slow_consumers;
 mod streams_groups;
 mod support;
-#[path = "../../../../keld/tests/it/tasks.rs"]
-mod tasks;
+#[path = "../../../../keld/tests/it/cli_doc_tasks.rs"]
+mod cli_doc_tasks;
 mod telemetry;
 mod tiering;
 mod transactions;
 mod undelete;
 mod upgrade_compatibility;
 #[allow(dead_code, reason = "the tests of `wire` use more of it")]
-#[path = "../../../../formats/wire/tests/it/value.rs"]
-mod value;
+#[path = "../../../../formats/wire/tests/it/random_values.rs"]
+mod random_values;
 mod why_command;

@@ -2,7 +2,7 @@
 //! shutdown and after `kill -9`.
 
 mod journal_recovery;
-pub(crate) mod streams_member;
+pub(crate) mod simulated_streams_member;
 
 use crate::support::{content, numbered, offsets, produce, read, records, start, unique};
 use keld_testkit::{Broker, Client, Driver, NodeOptions, TestNode, ask, eventually, now_ms, setup};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::Write as _;
 use std::process::Command;
-use streams_member::Worker;
+use simulated_streams_member::Worker;
 
 /// How a node is stopped before the other implementation, Kafka or Keld, takes over its data
 /// directory.

@@ -5,10 +5,10 @@
 //! and delete resources on the same node. It is normalized to `N` for comparison.
 
 use crate::command_comparison;
-use crate::schema::Message;
-use crate::seeded::Seeded;
+use crate::message_schema_format::Message;
+use crate::seeded_random::Seeded;
 use crate::support::{numbered, start, unique};
-use crate::value::{Schema, Shape, Struct, Value, put_varint};
+use crate::random_values::{Schema, Shape, Struct, Value, put_varint};
 use bytes::Bytes;
 use keld_record::{BatchBuilder, Compression};
 use keld_testkit::{Broker, Client, NodeOptions, TestNode, ToolOutput, Tools, eventually, setup};

@@ -1,7 +1,7 @@
 //! Kafka Streams with the streams group protocol (KIP-1071), in which the broker creates internal
 //! topics and assigns tasks.
 
-use crate::ecosystem::{TIMEOUT, coordinator};
+use crate::ecosystem_applications::{TIMEOUT, coordinator};
 use crate::support::{start, unique};
 use keld_testkit::{
     Broker, Client, ClusterPlan, Driver, NodePlan, Program, Roles, TestCluster, Tools, eventually,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use keld_env::Env;
-use keld_security::issuer::{Authority, Request};
+use keld_security::certificate_authority::{Authority, Request};
 use ring::rand::SystemRandom;
 use serde_json::json;
 

@@ -28,7 +28,7 @@ use keld_ops::schema_serde::{Schemas, ValueFormat};
 use keld_ops::search::Search;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::start_positions::{Start, at_time, offsets, partitions, position};
-use keld_ops::text::{grouped_plural, shell_arguments, shell_quote};
+use keld_ops::text_formatting::{grouped_plural, shell_arguments, shell_quote};
 use keld_ops::time_spec::{self, TimeSpec};
 use keld_terminal::consumer_output::{self, ConsumerOutput};
 use keld_terminal::progress::{Progress, part, rate};

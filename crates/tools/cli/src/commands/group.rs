@@ -11,7 +11,7 @@ use keld_ops::groups::{
     self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
     ResetRequest,
 };
-use keld_ops::text::plural;
+use keld_ops::text_formatting::plural;
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::stdio::Terminal;
 

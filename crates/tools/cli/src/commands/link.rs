@@ -11,8 +11,8 @@ use super::{Connect, OutputArgs, Topics};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::links::{self, LinkDetails, MirrorSelection, NewLink, Promoted, VerifyRequest};
 use keld_ops::shutdown_signal::Stop;
-use keld_ops::text::shell_quote;
-use keld_ops::user_files;
+use keld_ops::text_formatting::shell_quote;
+use keld_ops::input_files;
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::stdio::Terminal;
 
@@ -255,7 +255,7 @@ async fn create(terminal: &mut Terminal, env: &Env, args: Create) -> Outcome {
     let new = NewLink {
         link: args.link,
         from: args.from,
-        source_properties: user_files::properties(args.from_config.as_deref())?,
+        source_properties: input_files::properties(args.from_config.as_deref())?,
         topics: args.topics,
         exclude: args.exclude,
         groups: args.groups,
@@ -297,7 +297,7 @@ async fn failback(terminal: &mut Terminal, env: &Env, args: Failback) -> Outcome
 
 async fn verify(terminal: &mut Terminal, env: &Env, args: Verify) -> Outcome {
     let Verify { link, topics, from, from_config, connect, shown } = args;
-    let source_properties = user_files::properties(from_config.as_deref())?;
+    let source_properties = input_files::properties(from_config.as_deref())?;
     let request = VerifyRequest { link, topics: topics.any()?, from, source_properties };
     let verification = links::verify(&connect.admin(env)?, &request).await?;
     let columns =

@@ -17,7 +17,7 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
-use keld_ops::user_files;
+use keld_ops::input_files;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
 use keld_terminal::stdio::Terminal;
 
@@ -151,7 +151,7 @@ fn definition(
     let (name, mut all) = match is_file {
         true => {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            (name, user_files::properties(Some(file))?.as_map().clone())
+            (name, input_files::properties(Some(file))?.as_map().clone())
         }
         false if settings.is_empty() => {
             return Err(Failure::failed(format!("file {file} does not exist"))
@@ -215,7 +215,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
         PipeVerb::Run(args) => run_locally(terminal, env, args).await?,
         PipeVerb::RenameColumn(args) => rename_column::run(terminal, env, *args).await?,
         PipeVerb::Classes { file: Some(file), connect, shown } => {
-            let settings = user_files::properties(Some(&file))?.as_map().clone();
+            let settings = input_files::properties(Some(&file))?.as_map().clone();
             shown.done(terminal, &pipes::set_classes(&connect.admin(env)?, settings).await?.done);
         }
         PipeVerb::Classes { file: None, connect, shown } => {

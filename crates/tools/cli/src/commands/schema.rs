@@ -13,7 +13,7 @@ use super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::embedded_schema_registry::SchemaRegistry;
 use keld_ops::subjects::{self, Format, NewSchema, Reference, RegisteredSchema};
-use keld_ops::user_files;
+use keld_ops::input_files;
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::stdio::Terminal;
 
@@ -129,7 +129,7 @@ impl SchemaFile {
             let text = Text::decode(bytes).and_then(Text::certain);
             text.map_err(|error| Failure::failed(format!("standard input: {error}")))?
         } else {
-            user_files::text(&name)?
+            input_files::text(&name)?
         };
         let format = self.format.or_else(|| Format::of(&self.file)).ok_or_else(|| {
             Failure::usage(format!("cannot detect the schema format of {name}: add --format"))

@@ -5,7 +5,7 @@ use keld_ops::command_error::Failure;
 use keld_ops::{roles, security_audit};
 use keld_security::acl::{Acl, Permission, WILDCARD};
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, Params, flag, get, option, positional, post, reply,
     reply_with_notes,
 };

@@ -3,7 +3,7 @@
 use keld_client::Admin;
 use keld_ops::configs::{self, AlterRequest};
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, flag, get, positional, post, reply, reply_with_notes,
 };
 

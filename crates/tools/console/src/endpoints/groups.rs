@@ -5,7 +5,7 @@ use keld_ops::groups::{self, LagOptions, RESET_PREVIEW_NOTE, ResetRequest};
 use keld_ops::{topics, transactions};
 use keld_types::GroupId;
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, Params, flag, get, option, positional, post, reply,
     reply_with_notes,
 };

@@ -7,7 +7,7 @@ use keld_ops::command_error::Failure;
 use keld_ops::links::{self, MirrorSelection, NewLink, SourceSecurity};
 use keld_ops::topics;
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, Params, flag, get, option, positional, post, redacted, reply,
     reply_with_notes,
 };

@@ -3,9 +3,9 @@
 use keld_http::access::{AclOperation, Rule};
 use keld_ops::command_error::Failure;
 use keld_ops::pipes::{self, Explanation, NewPipe};
-use keld_ops::text::shell_quote;
+use keld_ops::text_formatting::shell_quote;
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, flag, get, positional, post, redacted, reply, reply_with_notes,
 };
 

@@ -4,7 +4,7 @@ use keld_ops::command_error::Failure;
 use keld_ops::embedded_schema_registry::SchemaRegistry;
 use keld_ops::subjects::{self, NewSchema};
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, Params, get, option, positional, post, reply, stdin,
 };
 

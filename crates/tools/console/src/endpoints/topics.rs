@@ -1,11 +1,11 @@
 //! Endpoints that list, describe and change topics.
 
-use keld_ops::arguments::topic_name;
+use keld_ops::shared_arguments::topic_name;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
 use keld_ops::topics::usage::{self, UsageRequest};
 use keld_ops::topics::{self, CreateRequest, consumer_groups};
 
-use crate::endpoint::{
+use crate::endpoint_definition::{
     Call, Endpoint, Handled, Param, flag, get, option, positional, post, reply, reply_with_notes,
 };
 

@@ -12,7 +12,7 @@ use keld_http::access::Rule;
 use super::authentication::SESSION_ENDED;
 use super::{Console, login};
 use crate::api_routes::{self, CallHandler, Handler};
-use crate::caller::{Caller, has_dry_run, read_params};
+use crate::handler_dispatch::{Caller, has_dry_run, read_params};
 use crate::cli_connection_option::CommandTarget;
 use crate::http_error::HttpError;
 

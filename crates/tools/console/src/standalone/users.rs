@@ -8,7 +8,7 @@ use keld_http::access::{
     SecurityEvent, StoredPassword,
 };
 use keld_ops::command_error::Failure;
-use keld_ops::user_files;
+use keld_ops::input_files;
 use keld_security::jwt::TokenOwner;
 use keld_types::Principal;
 
@@ -24,7 +24,7 @@ impl ConsoleUsers {
                 .with_hint("write one name=password line for each user")
         };
         let mut users = BTreeMap::new();
-        for (name, password) in user_files::properties(Some(path))?.iter() {
+        for (name, password) in input_files::properties(Some(path))?.iter() {
             if name.is_empty() || name.contains(':') {
                 return Err(invalid("a user name is empty or contains a colon".to_owned()));
             }

@@ -13,7 +13,7 @@ use keld_security::acl::{
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
 use keld_ops::acls::parse_operation;
-use keld_ops::arguments::{joined, properties};
+use keld_ops::shared_arguments::{joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 

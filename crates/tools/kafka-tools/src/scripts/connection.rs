@@ -5,7 +5,7 @@ use keld_config::Properties;
 use keld_env::{Address, Env};
 
 use crate::options::Options;
-use keld_ops::arguments::{admin, client_config};
+use keld_ops::shared_arguments::{admin, client_config};
 use keld_ops::command_error::Failure;
 
 /// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. With

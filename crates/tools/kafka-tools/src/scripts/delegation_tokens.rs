@@ -9,7 +9,7 @@ use keld_types::base64;
 
 use super::acls::principal;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
-use keld_ops::arguments::{admin, client_config, joined, properties};
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 

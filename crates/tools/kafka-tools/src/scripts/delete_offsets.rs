@@ -7,7 +7,7 @@ use keld_types::{ErrorCode, GroupId, TopicName, TopicPartition};
 
 use super::reset_offsets::parse_partitions;
 use keld_ops::command_error::Outcome;
-use keld_ops::kafka_messages::{exception, kafka_message};
+use keld_ops::kafka_error_messages::{exception, kafka_message};
 use keld_terminal::stdio::Terminal;
 
 /// Placeholder in the partition column when a topic could not be described.

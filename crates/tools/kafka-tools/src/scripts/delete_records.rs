@@ -7,10 +7,10 @@ use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, value};
-use keld_ops::arguments::{admin, client_config, joined, properties};
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::kafka_message;
-use keld_ops::user_files;
+use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::input_files;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
@@ -29,7 +29,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
-    let before = parse(&user_files::text(options.required("offset-json-file")?)?)?;
+    let before = parse(&input_files::text(options.required("offset-json-file")?)?)?;
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
     terminal.line("Executing records delete operation");

@@ -10,9 +10,9 @@ use keld_wire::messages::ApiVersionsResponse;
 
 use crate::options::{CommandSpec, OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
-use keld_ops::arguments::{self, joined, properties};
+use keld_ops::shared_arguments::{self, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::kafka_message;
+use keld_ops::kafka_error_messages::kafka_message;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool manages feature flags in Kafka.";
@@ -131,7 +131,7 @@ async fn of_node(
     let port = u16::try_from(node.port).unwrap_or(0);
     let address = Address { host: node.host.to_string(), port };
     let config = ClientConfig { bootstrap: vec![address], ..admin.client().config().clone() };
-    Ok(arguments::admin(env, config).describe_features(None).await?)
+    Ok(shared_arguments::admin(env, config).describe_features(None).await?)
 }
 
 fn level_text(feature: &str, level: i16) -> String {

@@ -8,10 +8,10 @@ use keld_types::{ErrorCode, PartitionIndex, TopicPartition};
 use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::arguments::{admin, client_config, joined, properties, topic_name};
+use keld_ops::shared_arguments::{admin, client_config, joined, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::exception;
-use keld_ops::user_files;
+use keld_ops::kafka_error_messages::exception;
+use keld_ops::input_files;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool attempts to elect a new leader for a set of topic \
@@ -45,7 +45,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -
         }
     };
     let partitions = match (options.get("path-to-json-file"), options.get("topic")) {
-        (Some(path), _) => Some(parse(&user_files::text(path)?)?),
+        (Some(path), _) => Some(parse(&input_files::text(path)?)?),
         (None, Some(topic)) => {
             let partition = options.number::<i32>("partition")?.unwrap_or_default();
             Some(vec![TopicPartition::new(topic_name(topic)?, PartitionIndex::new(partition))])

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::topics::java_hash_order;
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::arguments::{admin, client_config, joined, properties};
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::stdio::Terminal;
 

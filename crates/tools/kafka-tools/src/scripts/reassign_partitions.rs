@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
-use keld_ops::arguments::{joined, properties};
+use keld_ops::shared_arguments::{joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::kafka_message;
+use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::replication_throttle;
-use keld_ops::user_files;
+use keld_ops::input_files;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
@@ -142,7 +142,7 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
 
 async fn act(terminal: &mut Terminal, env: &Env, options: &Options, action: &str) -> Outcome {
     let read = |name: &str| {
-        let text = user_files::text(options.required(name)?);
+        let text = input_files::text(options.required(name)?);
         text.map_err(|failure| Failure::failed(format!("Error: {}", failure.message())))
     };
     let settings = properties(options.get("command-config"))?;

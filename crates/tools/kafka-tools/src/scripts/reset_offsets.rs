@@ -15,9 +15,9 @@ use keld_types::{
 
 use crate::options::Options;
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::kafka_message;
+use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::time_spec::duration_ms;
-use keld_ops::user_files;
+use keld_ops::input_files;
 use keld_terminal::stdio::Terminal;
 
 /// The offsets to which a group is reset, by partition.
@@ -263,7 +263,7 @@ impl Resetter<'_> {
 
     async fn read_file(&mut self, group: &GroupId, path: &str) -> Result<Plan, Failure> {
         let single = self.options.all("group").len() == 1;
-        match csv_file::parse(&user_files::text(path)?, group, single)? {
+        match csv_file::parse(&input_files::text(path)?, group, single)? {
             Some(wanted) => self.within_range(wanted).await,
             None => {
                 self.terminal.line(format!("\nError: No reset plan for group {group} found"));

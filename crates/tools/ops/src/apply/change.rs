@@ -5,7 +5,7 @@ use std::fmt;
 
 use keld_client::{ConfigResource, ConfigResourceType, NewTopic};
 use keld_config::Scope;
-use keld_config::describe::is_secret;
+use keld_config::describe_configs::is_secret;
 use keld_security::acl::Acl;
 use keld_security::sasl::scram::ScramHash;
 use keld_types::TopicName;
@@ -14,7 +14,7 @@ use super::pipes::PipeChange;
 use super::schemas::Schema;
 pub(super) use super::setting_change::Setting;
 use super::users::Password;
-use crate::arguments::deletes_records;
+use crate::shared_arguments::deletes_records;
 
 /// Placeholder for a secret.
 const HIDDEN: &str = "(hidden)";

@@ -21,7 +21,7 @@ use super::schemas;
 use super::users::{Quotas, User};
 use crate::command_error::{Failure, Outcome};
 use crate::embedded_schema_registry::{SchemaRegistry, ask};
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 use crate::pipes::Pipes;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";

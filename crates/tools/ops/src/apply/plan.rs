@@ -16,7 +16,7 @@ use super::prunable_resources::Kind;
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
 use crate::command_error::Failure;
-use crate::text::{plural, shell_quote};
+use crate::text_formatting::{plural, shell_quote};
 
 /// The name prefix of internal topics and Schema Registry subjects, such as `_schemas`.
 /// `keld apply --prune` never deletes them.

@@ -9,7 +9,7 @@
 use std::path::Path;
 
 use crate::command_error::Failure;
-use crate::user_files;
+use crate::input_files;
 
 /// A type of cluster resource that `keld apply --prune` can delete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +51,7 @@ impl Default for Owned {
 impl Owned {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let shown = path.display().to_string();
-        let text = user_files::text(&shown)?.replace("\r\n", "\n").replace('\r', "\n");
+        let text = input_files::text(&shown)?.replace("\r\n", "\n").replace('\r', "\n");
         let lines = text.lines().map(str::trim).enumerate();
         let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         let owned = lines.map(|(at, line)| {

@@ -15,7 +15,7 @@ use super::file_names;
 use crate::command_error::{Failure, Outcome};
 use crate::embedded_schema_registry::{RegistryRefusal, SchemaRegistry, ask};
 use crate::subjects::{Format, may_follow};
-use crate::user_files;
+use crate::input_files;
 
 /// A Schema Registry subject's desired state, as its files declare it for `keld apply`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -66,7 +66,7 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
         let shown = file.path.display().to_string();
         let subject = subjects.entry(file.name.clone()).or_default();
         if file.ending == SETTINGS_EXTENSION {
-            let settings = user_files::properties(Some(&shown))?;
+            let settings = input_files::properties(Some(&shown))?;
             for (key, value) in settings.iter() {
                 match key.strip_prefix("reference.") {
                     Some(name) => references
@@ -90,7 +90,7 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
         } else {
             let format = Format::of(&file.path)
                 .ok_or_else(|| Failure::failed(format!("{shown}: unknown schema format")))?;
-            let text = user_files::text(&shown)?;
+            let text = input_files::text(&shown)?;
             let file = file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             subject.schema = Some(Schema { file, format, text, references: Vec::new() });
         }

@@ -15,7 +15,7 @@ use keld_record::RecordBatch;
 use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 
-use super::coalesce::{bytes_max, joined};
+use super::merge_small_batches::{bytes_max, joined};
 use crate::backup_format::{Entry, Reader};
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};

@@ -27,7 +27,7 @@ use crate::backup_format::{Contents, SavedTopic, Writer};
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shutdown_signal::Stop;
-use crate::text::grouped_plural;
+use crate::text_formatting::grouped_plural;
 
 /// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;

@@ -12,11 +12,11 @@ use keld_types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::balancer::{BalancerState, requests};
-use super::broker_marks::{self, BrokerMarks};
+use super::drained_and_demoted::{self, BrokerMarks};
 use super::execute_reassignment::{ExecutionReport, PlanExecutor};
 use super::placement_plan::{self, Layout, Move, Policy, Reason};
 pub use super::planned_change::PlannedChange;
-use super::snapshot::ClusterSnapshot;
+use super::state_snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
 use crate::progress_reporter::Monitor;
 
@@ -42,7 +42,7 @@ impl DrainRequest {
     pub async fn mark(&self, admin: &Admin) -> Result<(), Failure> {
         let option =
             if self.leaders_only { BalancerConfig::DEMOTED } else { BalancerConfig::DRAINED };
-        broker_marks::mark(admin, option, &self.brokers).await
+        drained_and_demoted::mark(admin, option, &self.brokers).await
     }
 
     /// Cancels the ongoing reassignments that add a replica to a broker that is to be drained.

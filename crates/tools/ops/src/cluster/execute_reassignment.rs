@@ -14,10 +14,10 @@ use serde::{Serialize, Serializer};
 
 use super::placement_plan::Move;
 use crate::command_error::{Failure, Outcome};
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::replication_throttle;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// The maximum number of replicas that a reassignment copies to one broker at a time. More would
 /// only compete for its disk and network.

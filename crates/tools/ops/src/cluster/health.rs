@@ -6,7 +6,7 @@ mod active_checks;
 mod balance;
 mod certificates;
 mod dead_letters;
-mod deadline;
+mod check_timeout;
 mod disks;
 mod finding;
 mod lag;
@@ -35,7 +35,7 @@ pub use self::disks::DiskUse;
 pub use self::finding::{Area, Finding, Level};
 pub use self::lag::LagOverview;
 pub use self::quorum::{QuorumStatus, ReplicaLag};
-use super::snapshot::ClusterSnapshot;
+use super::state_snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
 
 /// The default percentage of free space below which the health check reports a disk volume as

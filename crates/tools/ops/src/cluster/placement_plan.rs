@@ -27,7 +27,7 @@ pub(super) use self::balance::{Rebalance, rebalance};
 pub(super) use self::reason::Reason;
 pub use self::reason::{Goal, HotPartition, Obstacle};
 pub(super) use self::resize::{ResizeError, resize};
-use super::snapshot::{self, ClusterSnapshot};
+use super::state_snapshot::{self, ClusterSnapshot};
 
 /// The upper limit, in bytes, of the disk space that a rebalance plan keeps free on a broker. Below
 /// this limit, the plan keeps a tenth of the broker's capacity free.
@@ -58,7 +58,7 @@ impl Space {
     /// cordoned ones. Returns `None` if the broker does not report their sizes.
     pub(super) fn of(directories: &[DescribeLogDirsResult]) -> Option<Self> {
         let mut space = Self { total: 0, usable: 0 };
-        for directory in directories.iter().filter(|it| snapshot::takes_replicas(it)) {
+        for directory in directories.iter().filter(|it| state_snapshot::takes_replicas(it)) {
             space.total = space.total.saturating_add(directory.total_bytes.try_into().ok()?);
             space.usable = space.usable.saturating_add(directory.usable_bytes.try_into().ok()?);
         }

@@ -6,12 +6,12 @@ use keld_client::Admin;
 use keld_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::Serialize;
 
-use super::snapshot::sizes;
+use super::state_snapshot::sizes;
 use crate::command_error::Failure;
-use crate::command_results::Done;
-use crate::kafka_messages::kafka_message;
+use crate::shared_reports::Done;
+use crate::kafka_error_messages::kafka_message;
 use crate::replication_throttle;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// The message for a cluster without ongoing reassignments.
 pub const NONE_IN_PROGRESS: &str = "no reassignments are in progress";

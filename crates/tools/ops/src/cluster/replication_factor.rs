@@ -6,11 +6,11 @@ use std::num::{NonZeroU64, NonZeroUsize};
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_types::{BrokerId, TopicName};
 
-use super::broker_marks::BrokerMarks;
+use super::drained_and_demoted::BrokerMarks;
 use super::drain_and_rebalance::{ReassignmentPlan, ongoing_moves};
 use super::placement_plan::{self, Layout, Move, ResizeError};
 use crate::command_error::Failure;
-use crate::text::human_bytes;
+use crate::text_formatting::human_bytes;
 
 const MIN_ISR: &str = "min.insync.replicas";
 

@@ -9,9 +9,9 @@ use keld_types::TopicPartition;
 use super::cause::Cause;
 use super::hot_keys::HotKey;
 use super::metric_history::Histories;
-use super::samples::{Samples, topic_partition};
+use super::live_sampling::{Samples, topic_partition};
 use crate::groups::OpenTransaction;
-use crate::text::{plural, shell_arguments};
+use crate::text_formatting::{plural, shell_arguments};
 
 /// A partition is reported as delaying its producers only if at least this percentage of its
 /// samples show a producer waiting for its records to be committed.

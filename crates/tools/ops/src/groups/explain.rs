@@ -21,7 +21,7 @@
 mod diagnose;
 mod pending_offsets;
 mod stalls;
-mod wording;
+mod message_fragments;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use keld_client::{
 use keld_types::{ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 
 use crate::command_error::{Failure, Outcome};
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 
 /// The protocol type of share groups.
 const SHARE: &str = "share";

@@ -15,7 +15,7 @@ use super::lag_sampling::{
     CONCURRENT_GROUPS_MAX, GroupSample, Rates, Unread, partition_rates, resample,
 };
 use crate::command_error::Failure;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// The options for measuring a consumer group's lag.
 #[derive(Clone, Copy, Debug)]

@@ -24,8 +24,8 @@ use keld_types::{
 use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
-use crate::kafka_messages::kafka_message;
-use crate::text::{plural, shell_quote};
+use crate::kafka_error_messages::kafka_message;
+use crate::text_formatting::{plural, shell_quote};
 use pending_batch::Intent;
 
 /// The group config that names the dead-letter topic.

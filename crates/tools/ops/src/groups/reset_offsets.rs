@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::group_types::{Offsets, committed, described, set_offsets};
 use crate::command_error::{Failure, Outcome};
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 use crate::start_positions::{Start, within};
-use crate::text::shell_quote;
+use crate::text_formatting::shell_quote;
 use crate::time_spec::duration_ms;
 
 /// The note shown to the user when an offset reset was only previewed and not executed.

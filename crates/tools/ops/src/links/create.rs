@@ -10,8 +10,8 @@ use keld_links::{NameFilter, is_cluster_internal};
 use keld_types::TopicName;
 use serde::Serialize;
 
-use super::query::{self, all_brokers};
-use crate::arguments::{admin, java_client_config};
+use super::read_link_state::{self, all_brokers};
+use crate::shared_arguments::{admin, java_client_config};
 use crate::command_error::Failure;
 use crate::jaas_config::{self, KERBEROS_PROPERTIES};
 
@@ -96,9 +96,9 @@ pub async fn create(admin: &Admin, create: &NewLink) -> Result<CreatedLink, Fail
         options.insert("replication.factor".to_owned(), factor.to_string());
     }
     let config = LinkConfig::new(&options).map_err(|error| Failure::usage(error.to_string()))?;
-    if query::links(admin).await?.contains_key(&create.link) {
+    if read_link_state::links(admin).await?.contains_key(&create.link) {
         return Err(Failure::failed(format!("link {} already exists", create.link))
-            .with_hint(query::describe_hint(&create.link)));
+            .with_hint(read_link_state::describe_hint(&create.link)));
     }
     let summary = if create.skip_source_check {
         None
@@ -139,7 +139,7 @@ async fn wait_for_mirrors(
 ) -> Result<Vec<String>, Failure> {
     let deadline = env.clock.monotonic() + MIRRORS_TIMEOUT;
     loop {
-        let status = query::status(admin, link, &query::Mirrors::new()).await?;
+        let status = read_link_state::status(admin, link, &read_link_state::Mirrors::new()).await?;
         if !status.problem.is_empty() {
             return Ok(vec![format!("warning: {}", status.problem)]);
         }

@@ -7,7 +7,7 @@ use keld_client::Admin;
 use keld_links::{LinkState, LinkStatus, PartitionReport, ProblemKind, seconds};
 use serde::Serialize;
 
-use super::query;
+use super::read_link_state;
 use crate::command_error::Failure;
 
 /// Mirror topics that became writable within this time of each other count as one failover.
@@ -29,11 +29,11 @@ pub struct LinkSummary {
 /// Lists all cluster links.
 pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
     let mut summaries = Vec::new();
-    let links = query::links(admin).await?;
+    let links = read_link_state::links(admin).await?;
     let mirrors =
-        if links.is_empty() { query::Mirrors::new() } else { query::mirrors(admin).await? };
+        if links.is_empty() { read_link_state::Mirrors::new() } else { read_link_state::mirrors(admin).await? };
     for (name, options) in links {
-        let status = query::status(admin, &name, &mirrors).await?;
+        let status = read_link_state::status(admin, &name, &mirrors).await?;
         let lag = status.lag();
         let problem = match status.problem.as_str() {
             "" => first_problem(&status).unwrap_or_default(),
@@ -54,12 +54,12 @@ pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
 
 /// Returns the name and status of every cluster link.
 pub(crate) async fn statuses(admin: &Admin) -> Result<Vec<(String, LinkStatus)>, Failure> {
-    let links = query::links(admin).await?;
+    let links = read_link_state::links(admin).await?;
     let mirrors =
-        if links.is_empty() { query::Mirrors::new() } else { query::mirrors(admin).await? };
+        if links.is_empty() { read_link_state::Mirrors::new() } else { read_link_state::mirrors(admin).await? };
     let mut statuses = Vec::new();
     for name in links.into_keys() {
-        let status = query::status(admin, &name, &mirrors).await?;
+        let status = read_link_state::status(admin, &name, &mirrors).await?;
         statuses.push((name, status));
     }
     Ok(statuses)
@@ -151,8 +151,8 @@ struct MirrorPartition {
 
 /// Describes the state and mirroring lag of the cluster link `name`.
 pub async fn describe(admin: &Admin, name: &str) -> Result<LinkDetails, Failure> {
-    let mut options = query::link(admin, name).await?;
-    let status = query::status(admin, name, &query::mirrors(admin).await?).await?;
+    let mut options = read_link_state::link(admin, name).await?;
+    let status = read_link_state::status(admin, name, &read_link_state::mirrors(admin).await?).await?;
     let partitions = status.partitions().map(|it| MirrorPartition {
         topic: it.topic.clone(),
         partition: it.index,

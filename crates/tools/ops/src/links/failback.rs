@@ -9,10 +9,10 @@ use keld_links::{History, LinkQuery, LinkResponse, MIRROR_LINK, MIRROR_SOURCE_ID
 use keld_types::TopicName;
 
 use super::pause_resume_delete::alter;
-use super::query;
+use super::read_link_state;
 use crate::command_error::Failure;
-use crate::command_results::Done;
-use crate::text::shell_quote;
+use crate::shared_reports::Done;
+use crate::text_formatting::shell_quote;
 
 /// How long a broker may take to compare a local topic with the source cluster's. Longer than the
 /// broker's own timeout for requests to the source.
@@ -56,7 +56,7 @@ impl FailbackPlan {
             (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
         ];
         let changes =
-            topics.iter().map(|name| (query::topic_resource(name.as_str()), marks.clone()));
+            topics.iter().map(|name| (read_link_state::topic_resource(name.as_str()), marks.clone()));
         alter(admin, &changes.collect()).await?;
         Ok(Done::new(format!(
             "mirroring {names} from {link}; records that the source lacks are truncated"
@@ -73,11 +73,11 @@ pub async fn plan_failback(
     topics: &[TopicName],
     force: bool,
 ) -> Result<FailbackPlan, Failure> {
-    query::link(admin, link).await?;
-    let mirrors = query::mirrors(admin).await?;
+    read_link_state::link(admin, link).await?;
+    let mirrors = read_link_state::mirrors(admin).await?;
     let mut topics: BTreeSet<TopicName> = topics.iter().cloned().collect();
     if topics.is_empty() {
-        let problems = query::status(admin, link, &mirrors).await?.topic_problems;
+        let problems = read_link_state::status(admin, link, &mirrors).await?.topic_problems;
         let taken = problems.into_iter().filter(|(_, problem)| problem.kind == ProblemKind::Taken);
         let taken = taken.map(|(name, _)| TopicName::new(name));
         topics = taken.filter(|name| !mirrors.contains_key(name)).collect();
@@ -119,7 +119,7 @@ pub async fn plan_failback(
 /// Asks the partition leaders of `topic` to compare its log with that of the same topic on the
 /// link's source cluster.
 async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History, Failure> {
-    let partitions = query::partition_count(admin, topic).ok_or_else(|| {
+    let partitions = read_link_state::partition_count(admin, topic).ok_or_else(|| {
         Failure::failed(format!("topic {topic} does not exist")).with_hint("see `keld topic list`")
     })?;
     let request = LinkQuery::History { link: link.to_owned(), topic: topic.clone() };
@@ -127,7 +127,7 @@ async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History
     let deadline = clock.monotonic() + RETRY_TIMEOUT;
     loop {
         let mut verdicts: BTreeMap<i32, History> = BTreeMap::new();
-        for (_, response) in query::query_brokers(admin, &request, COMPARE_TIMEOUT).await? {
+        for (_, response) in read_link_state::query_brokers(admin, &request, COMPARE_TIMEOUT).await? {
             if let Ok(Some(LinkResponse::History(of_broker))) = response {
                 verdicts.extend(of_broker);
             }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use keld_client::{Admin, ConfigOperation, ConfigResource};
 use keld_config::link_option;
 
-use super::query::{self, all_brokers};
+use super::read_link_state::{self, all_brokers};
 use crate::command_error::{Failure, Outcome};
-use crate::command_results::Done;
-use crate::kafka_messages::kafka_message;
-use crate::text::shell_quote;
+use crate::shared_reports::Done;
+use crate::kafka_error_messages::kafka_message;
+use crate::text_formatting::shell_quote;
 
 pub(super) type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;
 
@@ -29,7 +29,7 @@ pub async fn set_paused(
     is_paused: bool,
     dry_run: bool,
 ) -> Result<Done, Failure> {
-    query::link(admin, link).await?;
+    read_link_state::link(admin, link).await?;
     if !dry_run {
         let value = ConfigOperation::Set(is_paused.to_string());
         let change = vec![(link_option(link, "paused"), value)];
@@ -40,8 +40,8 @@ pub async fn set_paused(
 
 /// Deletes a cluster link. Fails if it still has mirror topics.
 pub async fn delete(admin: &Admin, link: &str, dry_run: bool) -> Result<Done, Failure> {
-    let options = query::link(admin, link).await?;
-    let mirrors = query::mirrors(admin).await?;
+    let options = read_link_state::link(admin, link).await?;
+    let mirrors = read_link_state::mirrors(admin).await?;
     let own = mirrors.iter().filter(|(_, of)| *of == link);
     let own: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
     if !own.is_empty() {

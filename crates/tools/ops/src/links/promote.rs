@@ -10,9 +10,9 @@ use keld_types::TopicName;
 use serde::Serialize;
 
 use super::pause_resume_delete::{Changes, alter};
-use super::query::{self, Mirrors};
+use super::read_link_state::{self, Mirrors};
 use crate::command_error::Failure;
-use crate::text::shell_quote;
+use crate::text_formatting::shell_quote;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The least time between two progress messages.
@@ -59,10 +59,10 @@ async fn named_mirrors(
     target: &MirrorSelection,
 ) -> Result<(BTreeSet<String>, Mirrors), Failure> {
     let link = &target.link;
-    query::link(admin, link).await?;
-    let mirrors = query::mirrors(admin).await?;
+    read_link_state::link(admin, link).await?;
+    let mirrors = read_link_state::mirrors(admin).await?;
     let named = &target.topics;
-    let hint = query::describe_hint(link);
+    let hint = read_link_state::describe_hint(link);
     if let Some(other) = named.iter().find(|name| mirrors.get(*name) != Some(link)) {
         return Err(
             Failure::failed(format!("{other} is not a mirror of link {link}")).with_hint(hint)
@@ -77,7 +77,7 @@ async fn named_mirrors(
 /// Makes mirror topics writable at once, even if they still lack records from the source cluster.
 pub async fn failover(admin: &Admin, target: &MirrorSelection) -> Result<Promoted, Failure> {
     let (named, mirrors) = named_mirrors(admin, target).await?;
-    let status = query::status(admin, &target.link, &mirrors).await?;
+    let status = read_link_state::status(admin, &target.link, &mirrors).await?;
     let topics = Promotion::new(named).topics(&status);
     let mut promoted = make_writable(admin, target, &topics, &status).await?;
     for topic in &topics {
@@ -110,7 +110,7 @@ pub async fn promote(
         let (named, mirrors) = named_mirrors(admin, target).await?;
         let mut promotion = Promotion::new(named);
         let status = if target.dry_run {
-            let status = query::status(admin, &target.link, &mirrors).await?;
+            let status = read_link_state::status(admin, &target.link, &mirrors).await?;
             for line in summary(&promotion.current_blockers(&status)) {
                 progress(format!("would wait for {line}"));
             }
@@ -149,7 +149,7 @@ impl Waiting<'_> {
         let mut reported: Option<(Monotonic, Vec<String>)> = None;
         loop {
             let asked = clock.monotonic();
-            let status = query::status(self.admin, self.link, self.mirrors).await?;
+            let status = read_link_state::status(self.admin, self.link, self.mirrors).await?;
             let now = clock.monotonic();
             let lines = summary(&promotion.observe(&status, asked, now));
             if lines.is_empty() {
@@ -198,7 +198,7 @@ async fn make_writable(
     if !target.dry_run {
         let removals = MIRROR_OPTIONS.map(|name| (name.to_owned(), ConfigOperation::Delete));
         let changes: Changes =
-            topics.iter().map(|name| (query::topic_resource(name), removals.to_vec())).collect();
+            topics.iter().map(|name| (read_link_state::topic_resource(name), removals.to_vec())).collect();
         alter(admin, &changes).await?;
     }
     let topics = topics.iter().map(|name| {

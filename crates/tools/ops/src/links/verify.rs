@@ -14,10 +14,10 @@ use keld_record::{Record, RecordBatch};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use serde::Serialize;
 
-use super::query;
-use crate::arguments::{admin, java_client_config};
+use super::read_link_state;
+use crate::shared_arguments::{admin, java_client_config};
 use crate::command_error::Failure;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// The maximum number of partitions compared concurrently.
 const READERS_MAX: usize = 4;
@@ -77,13 +77,13 @@ pub struct PartitionComparison {
 /// Compares the records of mirror topics with those of their topics on the source cluster.
 pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification, Failure> {
     let env = own.client().env();
-    let options = query::link(own, &verify.link).await?;
+    let options = read_link_state::link(own, &verify.link).await?;
     let prefix = options.get("prefix").cloned().unwrap_or_default();
     let settings = &verify.source_properties;
     let servers = verify.from.as_deref().or(settings.get("bootstrap.servers"));
     let servers = servers.or(options.get("bootstrap.servers").map(String::as_str));
     let source = admin(env, java_client_config(servers.unwrap_or_default(), settings, "keld")?);
-    let mirrors = query::mirrors(own).await?;
+    let mirrors = read_link_state::mirrors(own).await?;
     let named: BTreeSet<TopicName> = verify.topics.iter().cloned().collect();
     let is_selected = |(name, link): &(&TopicName, &String)| {
         **link == verify.link && (named.is_empty() || named.contains(*name))
@@ -92,7 +92,7 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
         mirrors.iter().filter(is_selected).map(|(it, _)| it.clone()).collect();
     if names.is_empty() {
         return Err(Failure::failed(format!("link {} has no such mirror", verify.link))
-            .with_hint(query::describe_hint(&verify.link)));
+            .with_hint(read_link_state::describe_hint(&verify.link)));
     }
     let (mut pairs, mut incomplete) = (Vec::new(), Vec::new());
     for (name, topic) in own.describe_topics(&names).await? {
@@ -139,13 +139,13 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
         )
     });
     let failure = (!incomplete.is_empty()).then(|| {
-        Failure::failed(incomplete.join("; ")).with_hint(query::describe_hint(&verify.link))
+        Failure::failed(incomplete.join("; ")).with_hint(read_link_state::describe_hint(&verify.link))
     });
     Ok(Verification { warnings: warnings.collect(), partitions, failure })
 }
 
 async fn is_compacted(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
-    let topic = query::topic_resource(name.as_str());
+    let topic = read_link_state::topic_resource(name.as_str());
     let policy = admin.describe_config(&[topic], "cleanup.policy").await?;
     let value = policy.into_values().next().and_then(|entry| entry.value);
     Ok(value.is_some_and(|policy| policy.contains("compact")))

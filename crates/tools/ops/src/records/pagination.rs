@@ -15,7 +15,7 @@ use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
 use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
-use crate::arguments::topic_name;
+use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::search::{ScannedFetch, Search, scan_range};
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};

@@ -8,7 +8,7 @@ use keld_client::{Admin, Client, Consumer, ConsumerConfig, OffsetSpec};
 use keld_types::Offset;
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
-use crate::arguments::topic_name;
+use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::search::Search;
 use crate::start_positions::{decode_cursor, encode_cursor, partitions};

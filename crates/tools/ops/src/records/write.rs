@@ -5,7 +5,7 @@ use std::time::Duration;
 use keld_client::{Client, Producer, ProducerConfig};
 use serde::Serialize;
 
-use crate::arguments::topic_name;
+use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::json_record;
 use crate::schema_serde::{Schemas, ValueFormat};

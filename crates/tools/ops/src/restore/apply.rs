@@ -14,10 +14,10 @@ use keld_types::{
     TopicPartition,
 };
 
-use super::queries::{self, POLL_INTERVAL};
+use super::catalog_queries::{self, POLL_INTERVAL};
 use super::request::{RestoreRequest, SCHEMAS_TOPIC};
 use crate::command_error::{Failure, Outcome};
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 
 /// How long a restore waits for a partition to get a leader, or for a broker to apply a metadata
@@ -71,7 +71,7 @@ impl Restore<'_> {
         }
         self.make_writable().await?;
         match self.request.take_over && self.plan.prefix_owner.is_some() {
-            true => queries::take_over(self.admin, monitor).await,
+            true => catalog_queries::take_over(self.admin, monitor).await,
             false => Ok(()),
         }
     }
@@ -130,7 +130,7 @@ impl Restore<'_> {
     }
 
     async fn create_topics(&self, validate_only: bool) -> Outcome {
-        let brokers = i16::try_from(queries::brokers(self.admin).await?.len()).unwrap_or(i16::MAX);
+        let brokers = i16::try_from(catalog_queries::brokers(self.admin).await?.len()).unwrap_or(i16::MAX);
         let absent = self.plan.topics.iter().filter(|topic| topic.target == Target::Absent);
         let topics: Vec<NewTopic> = absent
             .map(|topic| {
@@ -174,7 +174,7 @@ impl Restore<'_> {
         monitor.start_phase();
         loop {
             let (mut unreported, mut done) = (all.clone(), 0);
-            for status in queries::adoptions(self.admin, std::mem::take(&mut retry)).await? {
+            for status in catalog_queries::adoptions(self.admin, std::mem::take(&mut retry)).await? {
                 if !unreported.remove(&(status.topic.clone(), status.partition)) {
                     continue;
                 }
@@ -246,7 +246,7 @@ impl Restore<'_> {
         let clock = &self.admin.client().env().clock;
         let deadline = clock.monotonic() + METADATA_TIMEOUT;
         while clock.monotonic() < deadline
-            && queries::adoptions(self.admin, false)
+            && catalog_queries::adoptions(self.admin, false)
                 .await?
                 .iter()
                 .any(|it| names.contains(&it.topic))

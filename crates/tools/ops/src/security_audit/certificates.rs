@@ -6,7 +6,7 @@
 use keld_client::Admin;
 use keld_config::NodeConfig;
 use keld_env::Env;
-use keld_security::expiry::{ExpiryProblem, StoreEntry};
+use keld_security::certificate_expiry::{ExpiryProblem, StoreEntry};
 use keld_transport::tls::CertificateMonitor;
 use keld_types::BrokerId;
 

@@ -5,7 +5,7 @@ use keld_security::acl::{Acl, AclOperation, Permission, ResourceType, WILDCARD};
 use keld_types::Principal;
 use serde::Serialize;
 
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// The severity of a finding of the security audit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]

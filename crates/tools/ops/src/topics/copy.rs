@@ -12,13 +12,13 @@ use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use super::consumer_groups;
 use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
-use crate::backup::load::{self, TIMESTAMP_TYPE, set_timestamp_type};
+use crate::backup::load_archive::{self, TIMESTAMP_TYPE, set_timestamp_type};
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
-use crate::command_results::Done;
-use crate::kafka_messages::kafka_message;
+use crate::shared_reports::Done;
+use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
-use crate::text::{grouped_plural, plural};
+use crate::text_formatting::{grouped_plural, plural};
 
 type Ends = BTreeMap<TopicPartition, i64>;
 
@@ -36,7 +36,7 @@ pub async fn rename(
     let (saved, _) = save::describe(admin, from).await?;
     let committed = committed(admin, from).await?;
     let before = ends(admin, from).await?;
-    load::create(admin, to, &saved, None).await?;
+    load_archive::create(admin, to, &saved, None).await?;
     let mut stop = monitor.stop_handle()?;
     let copy = async {
         let copied = copy_records(monitor, admin, to, &before, &committed).await?;
@@ -86,7 +86,7 @@ pub async fn copy(
 ) -> Result<Done, Failure> {
     let (saved, _) = save::describe(admin, from).await?;
     let ends = ends(admin, from).await?;
-    load::create(admin, to, &saved, None).await?;
+    load_archive::create(admin, to, &saved, None).await?;
     let mut stop = monitor.stop_handle()?;
     let no_offsets = Committed::new();
     let copied = tokio::select! {

@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
 use crate::groups::target;
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 use crate::start_positions;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// A request to delete a topic's oldest records.
 #[derive(Clone, Debug)]

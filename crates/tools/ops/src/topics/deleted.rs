@@ -10,10 +10,10 @@ use keld_diagnostics::{DELETED_TOPICS_QUERY, DeletedTopics};
 use keld_types::{BrokerId, ErrorCode, TopicId, TopicName};
 use serde::Serialize;
 
-use super::manage::{self, DeletedTopic};
+use super::basic_operations::{self, DeletedTopic};
 use crate::command_error::{Failure, Outcome};
-use crate::command_results::Partial;
-use crate::kafka_messages::kafka_message;
+use crate::shared_reports::Partial;
+use crate::kafka_error_messages::kafka_message;
 
 /// How many topic IDs from earlier purges stay in the cluster's list of purged topics. A broker
 /// that was down during a purge learns of it from that list.
@@ -165,7 +165,7 @@ pub async fn purge(
 ) -> Result<Partial<Vec<DeletedTopic>>, Failure> {
     let responses = query(admin, None).await?;
     if responses.by_broker.is_empty() {
-        return manage::delete(admin, names, if_exists).await;
+        return basic_operations::delete(admin, names, if_exists).await;
     }
     let is_named = |name: &str| names.iter().any(|named| named.as_str() == name);
     let kept: Vec<_> = responses.topics().into_iter().filter(|it| is_named(&it.topic)).collect();
@@ -186,7 +186,7 @@ pub async fn purge(
     let to_delete: Vec<TopicName> = to_delete.into_iter().cloned().collect();
     let mut deleted = match to_delete.is_empty() {
         true => Partial { report: Vec::new(), outcome: Ok(()) },
-        false => manage::delete(admin, &to_delete, if_exists).await?,
+        false => basic_operations::delete(admin, &to_delete, if_exists).await?,
     };
     deleted.report.extend(only_kept.into_iter().map(DeletedTopic::of));
     let ids = live.iter().map(|it| (it.name.as_str(), it.id.to_string()));

@@ -11,7 +11,7 @@ use keld_diagnostics::{
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde::Serialize;
 
-use crate::text::human_bytes;
+use crate::text_formatting::human_bytes;
 
 /// A tiered partition, as its leader reports it. A value that is unknown is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

@@ -22,10 +22,10 @@ use self::plan::Source;
 use self::topic_id_agreement::agreed_id;
 use super::deleted::{self, BrokerResponses, KeptTopic};
 use crate::command_error::{Failure, Outcome};
-use crate::command_results::Partial;
+use crate::shared_reports::Partial;
 use crate::hanging_transactions;
-use crate::kafka_messages::kafka_message;
-use crate::text::{plural, shell_quote};
+use crate::kafka_error_messages::kafka_message;
+use crate::text_formatting::{plural, shell_quote};
 
 /// The deleted topic to bring back.
 #[derive(Clone, Debug)]

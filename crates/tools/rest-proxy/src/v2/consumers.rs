@@ -20,7 +20,7 @@ use super::fetch::{PollLimits, TIMEOUT_DEFAULT};
 use crate::embedded_format::Format;
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Scalar, Timestamp};
-use crate::lookup;
+use crate::topic_lookup;
 use crate::password_revocation::is_revoked;
 use crate::request::{Request, no_content, ok, percent_encode};
 
@@ -445,9 +445,9 @@ pub(crate) async fn seek(request: &Request, consumers: &Consumers) -> Result<Res
     for entry in timestamps.unwrap_or_default() {
         let partition = topic_partition(&entry.topic, entry.partition)?;
         // The end is read first, so that a record produced between the two lookups is not skipped.
-        let end = lookup::offset(&admin, &partition, OffsetSpec::Latest).await?;
+        let end = topic_lookup::offset(&admin, &partition, OffsetSpec::Latest).await?;
         let spec = OffsetSpec::Timestamp(entry.timestamp.0);
-        let offset = lookup::offset(&admin, &partition, spec).await?;
+        let offset = topic_lookup::offset(&admin, &partition, spec).await?;
         positions.push((partition, if offset < 0 { end } else { offset }));
     }
     let consumer = instance.rewound()?;

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::embedded_format::{Embedded, Format};
 use crate::error::{RestError, Result};
-use crate::lookup;
+use crate::topic_lookup;
 use crate::request::{Request, ok};
 use crate::schemas::SchemaCache;
 
@@ -103,7 +103,7 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
     let (partition, format) =
         (request.partition()?, Format::from_header(request.header("accept"))?);
     let limits = PollLimits::parse(request, TIMEOUT_DEFAULT)?;
-    let (start, end) = lookup::offset_range(&request.admin(), &partition).await?;
+    let (start, end) = topic_lookup::offset_range(&request.admin(), &partition).await?;
     let offset = request.query_integer("offset")?.unwrap_or(start);
     if !(start..=end).contains(&offset) {
         let message = format!("offset {offset} is out of range: {partition} has {start} to {end}");

@@ -7,7 +7,7 @@ use keld_client::{ConfigResource, ConfigResourceType, PartitionDescription};
 use serde::Serialize;
 
 use crate::error::Result;
-use crate::lookup;
+use crate::topic_lookup;
 use crate::request::{Request, ok};
 
 #[derive(Serialize)]
@@ -70,7 +70,7 @@ pub(crate) async fn topics(request: &Request) -> Result<Response> {
 
 pub(crate) async fn topic(request: &Request) -> Result<Response> {
     let admin = request.admin();
-    let topic = lookup::topic(&admin, &request.topic()?).await?;
+    let topic = topic_lookup::topic(&admin, &request.topic()?).await?;
     let resource = ConfigResource::new(ConfigResourceType::Topic, topic.name.as_str());
     // A user without DESCRIBE_CONFIGS still gets the partitions.
     let configs = admin.describe_configs(&[resource], false, false).await?;
@@ -83,15 +83,15 @@ pub(crate) async fn topic(request: &Request) -> Result<Response> {
 }
 
 pub(crate) async fn partitions(request: &Request) -> Result<Response> {
-    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
+    let topic = topic_lookup::topic(&request.admin(), &request.topic()?).await?;
     ok(topic.partitions.iter().map(Partition::new).collect::<Vec<_>>())
 }
 
 pub(crate) async fn partition(request: &Request) -> Result<Response> {
-    ok(Partition::new(&lookup::partition(&request.admin(), &request.partition()?).await?))
+    ok(Partition::new(&topic_lookup::partition(&request.admin(), &request.partition()?).await?))
 }
 
 pub(crate) async fn offsets(request: &Request) -> Result<Response> {
-    let (start, end) = lookup::offset_range(&request.admin(), &request.partition()?).await?;
+    let (start, end) = topic_lookup::offset_range(&request.admin(), &request.partition()?).await?;
     ok(OffsetRange { beginning_offset: start, end_offset: end })
 }

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use crate::embedded_format::{Format, decode_base64};
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Object, compact, present};
-use crate::lookup;
+use crate::topic_lookup;
 use crate::producer::send;
 use crate::request::{Request, ok};
 use crate::schemas::Serializer;
@@ -143,7 +143,7 @@ impl Encoder {
 pub(crate) async fn records(request: &Request) -> Result<Response> {
     let format = Format::from_header(request.header("content-type"))?;
     let body: ProduceRequest<'_> = request.json_v2(422)?;
-    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
+    let topic = topic_lookup::topic(&request.admin(), &request.topic()?).await?;
     let path_partition = match request.optional_param("partition") {
         Some(_) => Some(request.partition()?.partition),
         None => None,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::cluster;
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
-use crate::lookup;
+use crate::topic_lookup;
 use crate::request::{Request, ok};
 
 /// The fields that identify a partition in a response.
@@ -121,7 +121,7 @@ fn reassignment_resource<'a>(
 }
 
 pub(crate) async fn list(request: &Request) -> Result<Response> {
-    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
+    let topic = topic_lookup::topic(&request.admin(), &request.topic()?).await?;
     let partitions = topic
         .partitions
         .iter()
@@ -131,7 +131,7 @@ pub(crate) async fn list(request: &Request) -> Result<Response> {
 
 pub(crate) async fn get(request: &Request) -> Result<Response> {
     let id = request.partition()?;
-    ok(partition_resource(request, &id.topic, &lookup::partition(&request.admin(), &id).await?))
+    ok(partition_resource(request, &id.topic, &topic_lookup::partition(&request.admin(), &id).await?))
 }
 
 pub(crate) async fn offsets(request: &Request) -> Result<Response> {
@@ -139,7 +139,7 @@ pub(crate) async fn offsets(request: &Request) -> Result<Response> {
         return Err(RestError::bad_request("`offset_type` must be earliest_and_latest"));
     }
     let id = request.partition()?;
-    let (earliest_offset, latest_offset) = lookup::offset_range(&request.admin(), &id).await?;
+    let (earliest_offset, latest_offset) = topic_lookup::offset_range(&request.admin(), &id).await?;
     let fields = Offsets { id: (&id).into(), earliest_offset, latest_offset };
     let location = Location::partition(request, &id).singleton("offset");
     ok(location.resource("KafkaPartitionWithOffsets", fields))
@@ -147,7 +147,7 @@ pub(crate) async fn offsets(request: &Request) -> Result<Response> {
 
 pub(crate) async fn replicas(request: &Request) -> Result<Response> {
     let id = request.partition()?;
-    let partition = lookup::partition(&request.admin(), &id).await?;
+    let partition = topic_lookup::partition(&request.admin(), &id).await?;
     let brokers = partition.replicas.iter();
     let replicas = brokers.filter_map(|on| replica_resource(request, &id.topic, &partition, *on));
     ok(Location::partition(request, &id).path("replicas").list("KafkaReplica", replicas))
@@ -155,7 +155,7 @@ pub(crate) async fn replicas(request: &Request) -> Result<Response> {
 
 pub(crate) async fn replica(request: &Request) -> Result<Response> {
     let (id, broker) = (request.partition()?, request.param("broker"));
-    let partition = lookup::partition(&request.admin(), &id).await?;
+    let partition = topic_lookup::partition(&request.admin(), &id).await?;
     let broker_id = broker.parse().ok().map(BrokerId::new);
     let replica = broker_id.and_then(|on| replica_resource(request, &id.topic, &partition, on));
     let missing = || RestError::not_found(404, format!("{id} has no replica on broker {broker}"));
@@ -164,7 +164,7 @@ pub(crate) async fn replica(request: &Request) -> Result<Response> {
 
 pub(crate) async fn broker_replicas(request: &Request) -> Result<Response> {
     let broker = BrokerId::new(cluster::broker_id(request).await?);
-    let topics = lookup::all_topics(&request.admin()).await?;
+    let topics = topic_lookup::all_topics(&request.admin()).await?;
     let replicas = topics.iter().flat_map(|topic| {
         let replica = move |partition| replica_resource(request, &topic.name, partition, broker);
         topic.partitions.iter().filter_map(replica)
@@ -178,7 +178,7 @@ pub(crate) async fn reassignments(request: &Request) -> Result<Response> {
     let mut reassignments = admin.list_reassignments(None).await?;
     let mut parent = Location::cluster(request).path("topics/-");
     if request.optional_param("topic").is_some() {
-        let topic = lookup::topic(&admin, &request.topic()?).await?.name;
+        let topic = topic_lookup::topic(&admin, &request.topic()?).await?.name;
         reassignments.retain(|id, _| id.topic == topic);
         parent = Location::topic(request, &topic);
     }
@@ -188,7 +188,7 @@ pub(crate) async fn reassignments(request: &Request) -> Result<Response> {
 
 pub(crate) async fn reassignment(request: &Request) -> Result<Response> {
     let (admin, id) = (request.admin(), request.partition()?);
-    lookup::partition(&admin, &id).await?;
+    topic_lookup::partition(&admin, &id).await?;
     let reassignment = admin.list_reassignments(Some(std::slice::from_ref(&id))).await?.remove(&id);
     let missing = || RestError::not_found(404, format!("{id} is not being reassigned"));
     ok(reassignment_resource(request, &id, &reassignment.ok_or_else(missing)?))

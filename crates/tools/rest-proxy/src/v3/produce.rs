@@ -17,7 +17,7 @@ use crate::embedded_format::decode_base64;
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Object, Timestamp};
 use crate::request::Request;
-use crate::{lookup, producer};
+use crate::{topic_lookup, producer};
 
 /// A record in a v3 REST produce request. Unknown fields are an error. If they were ignored, a
 /// payload that the client forgot to wrap in `value` would be produced as a tombstone.
@@ -147,7 +147,7 @@ async fn produce<'a>(
     request: &'a Request,
     records: &[&RawValue],
 ) -> Result<Vec<Result<Produced<'a>>>> {
-    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
+    let topic = topic_lookup::topic(&request.admin(), &request.topic()?).await?;
     let mut encoder = DataEncoder::new(&topic.name, &request.schemas);
     let (mut encoded, mut summaries) = (Vec::new(), Vec::new());
     for json in records {

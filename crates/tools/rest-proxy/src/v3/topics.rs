@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Scalar};
-use crate::lookup;
+use crate::topic_lookup;
 use crate::request::{Request, no_content, ok};
 
 #[derive(Serialize)]
@@ -125,12 +125,12 @@ async fn authorized_operations(request: &Request) -> Result<BTreeMap<String, Vec
 }
 
 pub(crate) async fn list(request: &Request) -> Result<Response> {
-    let topics = resources(request, &lookup::all_topics(&request.admin()).await?).await?;
+    let topics = resources(request, &topic_lookup::all_topics(&request.admin()).await?).await?;
     ok(Location::cluster(request).path("topics").list("KafkaTopic", topics))
 }
 
 pub(crate) async fn get(request: &Request) -> Result<Response> {
-    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
+    let topic = topic_lookup::topic(&request.admin(), &request.topic()?).await?;
     ok(resources(request, &[topic]).await?.pop())
 }
 
@@ -165,7 +165,7 @@ pub(crate) async fn create(request: &Request) -> Result<Response> {
         (Ok(partitions), Ok(replicas)) => Topic::new(request, &name, partitions, replicas),
         // The controller reports no counts to a user without DESCRIBE_CONFIGS. The topic was
         // accepted, so the request must not fail: like Confluent's proxy, report 0 if unknown.
-        _ => match lookup::topic(&admin, &name).await {
+        _ => match topic_lookup::topic(&admin, &name).await {
             Ok(topic) => Topic::existing(request, &topic),
             Err(_) => Topic::new(request, &name, 0, 0),
         },
@@ -178,7 +178,7 @@ pub(crate) async fn create(request: &Request) -> Result<Response> {
 pub(crate) async fn add_partitions(request: &Request) -> Result<Response> {
     let UpdateRequest { partitions_count: Integer(count) } = request.json()?;
     let admin = request.admin();
-    let topic = lookup::topic(&admin, &request.topic()?).await?;
+    let topic = topic_lookup::topic(&admin, &request.topic()?).await?;
     admin.create_partitions(&topic.name, count, None, request.validate_only).await??;
     // A broker may not have the new metadata yet, so the topic is not described again.
     let partitions_count = usize::try_from(count).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The share coordinator of this node.
 
-use super::wire::StateApi;
+use super::request_interface::StateApi;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::SHARE_STATE_TOPIC;
 use crate::coordinators::coordinator_runtime::{

@@ -5,7 +5,7 @@
 //! whole: the response has an error code per partition.
 
 use super::coordinator::{ShareStates, why};
-use super::wire::StateApi;
+use super::request_interface::StateApi;
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::{SHARE_STATE_TOPIC, TopicCreator};

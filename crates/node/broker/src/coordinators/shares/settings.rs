@@ -1,7 +1,7 @@
 //! Converts a group's configuration into share partition settings.
 
 use super::dead_letter_queue::DeadLetterQueue;
-use super::record_constraints::DeliveryFeatures;
+use super::key_order_and_delay::DeliveryFeatures;
 use crate::common::node_context::NodeContext;
 use keld_config::{ShareGroupConfig, ShareOffsetReset};
 use keld_metadata::{ConfigResource, Feature};

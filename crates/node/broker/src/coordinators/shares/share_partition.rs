@@ -16,7 +16,7 @@ use super::initialization::Initializer;
 use super::lock_timer::LockTimer;
 use super::persister_client::{self, Key, StatePersister, StoredState};
 use super::read::{ReadError, StoredBatch, read};
-use super::record_constraints::{DeliveryFeatures, record_constraints};
+use super::key_order_and_delay::{DeliveryFeatures, record_constraints};
 use super::settings::ShareSettings;
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;

@@ -6,7 +6,7 @@
 
 mod deleted_topics;
 mod opening;
-pub(crate) mod placement;
+pub(crate) mod directory_selection;
 mod undelete_state;
 
 pub use opening::LogsError;

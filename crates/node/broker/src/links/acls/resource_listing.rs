@@ -4,7 +4,7 @@
 use super::plan::{Inventory, Names};
 use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
-use crate::links::source::Source;
+use crate::links::source_cluster_requests::Source;
 use keld_client::TransactionFilter;
 use keld_links::{MirrorOptions, has_epochs_of_mirrors};
 use keld_metadata::{ClusterImage, ConfigResource, TopicImage};

@@ -4,7 +4,7 @@
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::links::broker_handles::{Shared, marks_of};
 use crate::links::link::Link;
-use crate::links::source::Source;
+use crate::links::source_cluster_requests::Source;
 use keld_client::{ClusterMetadata, TopicMetadata};
 use keld_links::{MirrorOptions, epoch_above, has_epochs_of_mirrors};
 use keld_types::{ErrorCode, LeaderEpoch, TopicId, TopicName, TopicPartition};

@@ -6,7 +6,7 @@
 
 use super::eligible_mirrors::Mirrors;
 use crate::controller_client::OFFSETS_TOPIC;
-use crate::links::source::Source;
+use crate::links::source_cluster_requests::Source;
 use futures_util::future::join_all;
 use keld_client::{ApiError, Client, ClusterMetadata};
 use keld_types::{BrokerId, ErrorCode, GroupId, TopicName};

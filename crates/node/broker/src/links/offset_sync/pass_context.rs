@@ -5,7 +5,7 @@ use super::eligible_mirrors::Mirrors;
 use super::group_listing::GroupKind;
 use crate::links::broker_handles::Shared;
 use crate::links::link::Link;
-use crate::links::source::Source;
+use crate::links::source_cluster_requests::Source;
 use keld_client::ClientError;
 use keld_types::{ErrorCode, GroupId};
 

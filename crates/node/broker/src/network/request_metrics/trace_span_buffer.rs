@@ -1,5 +1,5 @@
 //! Buffers sampled and slow requests for export as trace spans. The exporter drains the buffer and
-//! reads the trace context from the records (`crates/node/broker/src/node/observe.rs`).
+//! reads the trace context from the records (`crates/node/broker/src/node/observability_hooks.rs`).
 
 use keld_diagnostics::Request;
 use keld_env::{File, Random};

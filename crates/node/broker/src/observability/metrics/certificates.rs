@@ -1,6 +1,6 @@
 //! The expiry times of the node's certificates and revocation lists.
 
-use keld_security::expiry::StoreEntry;
+use keld_security::certificate_expiry::StoreEntry;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

@@ -1,6 +1,6 @@
 //! Controller APIs: Raft messages, voter changes and requests from brokers to the controller.
 
-pub(crate) mod brokers;
+pub(crate) mod node_requests;
 pub(crate) mod describe_quorum;
 pub(crate) mod envelope;
 pub(crate) mod raft_rpcs;

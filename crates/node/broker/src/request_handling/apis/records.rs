@@ -15,7 +15,7 @@ use crate::common::node_context::NodeContext;
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::throttles::Throttles;
-use crate::data_plane::schemas::SchemaRules;
+use crate::data_plane::schema_validation_settings::SchemaRules;
 use crate::tiering::reader::RemoteReader;
 use fetch_sessions::FetchSessions;
 use keld_env::ColdReads;

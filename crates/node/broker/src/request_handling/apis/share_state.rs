@@ -2,7 +2,7 @@
 //! WriteShareGroupState, DeleteShareGroupState and ReadShareGroupStateSummary.
 
 use crate::coordinators::share_state::{ShareStates, StateApi};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use std::sync::Arc;
 

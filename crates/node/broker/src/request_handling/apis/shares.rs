@@ -7,7 +7,7 @@ pub(crate) mod share_fetch;
 use crate::common::node_context::NodeContext;
 use crate::coordinators::shares::Shares;
 use crate::data_plane::replicas::partitions::PartitionTable;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::records::leader_hint::LeaderHint;
 use keld_metadata::Feature;
 use keld_security::acl::{AclOperation, ResourceType};

@@ -6,8 +6,8 @@
 //! with ALTER can already grant itself any ACL.
 
 use super::Permissions;
-use crate::network::context::RequestContext;
-use keld_config::{Scope, Undelete, describe, redirected_credential};
+use crate::network::request_context::RequestContext;
+use keld_config::{Scope, Undelete, describe_configs, redirected_credential};
 use keld_links::{is_link_option, sets_mark};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
@@ -67,7 +67,7 @@ impl ConfigChange<'_> {
         // change, or the response would reveal whether a guess was right.
         let is_repeated = |name: &str, value: Option<&str>| {
             let is_secret = self.resource.resource_type == ConfigResourceType::Broker
-                && describe::is_secret(Scope::Broker, name);
+                && describe_configs::is_secret(Scope::Broker, name);
             self.replaces_all && !is_secret && stored.get(name).map(String::as_str) == value
         };
         let named = self.options.iter().filter(|(name, value)| !is_repeated(name, **value));

@@ -1,7 +1,7 @@
 //! Authorization of APIs that read, write or delete records.
 
 use super::{Authorize, Decision, Permissions, amend, append_denied, error_text, remove_denied};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use keld_security::acl::AclOperation;
 use keld_types::{ErrorCode, TopicId, TopicName};
 use keld_wire::Records;

@@ -2,7 +2,7 @@
 
 use super::quota_enforcement::Metered;
 use super::{Dispatch, InvalidRequest, ParsedRequest};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::answer;
 use crate::request_handling::apis::records::produce;
 use crate::request_handling::apis::records::produce::coalesce::{

@@ -5,7 +5,7 @@
 
 use super::quota_cache::QuotaCache;
 use super::{Dispatch, ParsedRequest};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::quotas::{
     ClientIdentity, QuotaDelay, QuotaKind, QuotaSubject, Quotas, SampledRequest,
 };

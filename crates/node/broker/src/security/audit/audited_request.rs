@@ -3,7 +3,7 @@
 //! A forwarded request is logged by the broker that received it, which knows the client. Only the
 //! controller knows the old values, so it returns an [`AuditReport`] to that broker.
 
-use super::changes::Changes;
+use super::request_changes::Changes;
 use super::event::{Caller, Event};
 use super::log::AuditLog;
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 
 mod http_events;
 
-use super::changes::is_change;
+use super::request_changes::is_change;
 use super::event::{Caller, Event};
 use super::queue::{AuditBatch, AuditDestination, AuditQueue};
 use crate::common::node_context::NodeContext;

@@ -4,7 +4,7 @@
 use super::jwks::JwksValidator;
 use crate::common::node_context::NodeContext;
 use keld_config::{SaslOptions, Secret};
-use keld_security::delegation::TokenKey;
+use keld_security::delegation_token::TokenKey;
 use keld_security::jaas::{Login, LoginModule};
 use keld_security::jwt::TokenOwner;
 use keld_security::sasl::gssapi::{Acceptor, GssError};

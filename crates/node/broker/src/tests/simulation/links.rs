@@ -1,7 +1,7 @@
 //! Simulates two clusters of three nodes, named west and east and joined by cluster links. A random
 //! seed decides which faults are injected.
 //!
-//! An [`operator`] mirrors a topic from west to east, adds partitions, moves a group, and promotes
+//! An [`migration_script`] mirrors a topic from west to east, adds partitions, moves a group, and promotes
 //! or fails over the mirror. Then it makes west a mirror of east (failback), and promotes west
 //! again. The [`oracle`] knows every acknowledged record and committed offset. It checks them
 //! against the reported lag and after each promotion.
@@ -10,7 +10,7 @@
 //! the five-node simulation.
 
 mod faults;
-mod operator;
+mod migration_script;
 mod oracle;
 mod workload;
 
@@ -85,7 +85,7 @@ impl World {
         let outcome = Arc::new(OnceLock::new());
         let (env, oracle, done) =
             (self.client.env().clone(), Arc::clone(&self.oracle), Arc::clone(&outcome));
-        let script = async move { done.set(operator::run(env, oracle).await).unwrap() };
+        let script = async move { done.set(migration_script::run(env, oracle).await).unwrap() };
         self.client.env().spawn.spawn("operator", Box::pin(script));
         while self.simulation.clock().monotonic() < DURATION_MAX {
             self.faults.step(&mut self.simulation, &mut self.slots, &self.oracle)?;

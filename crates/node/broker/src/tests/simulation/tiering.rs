@@ -10,7 +10,7 @@ mod faults;
 mod history;
 mod oracle;
 mod readers;
-mod world;
+mod seeded_run;
 
 use super::run::{Failure, Report};
 use super::{check_seeds, variable};
@@ -20,7 +20,7 @@ const SEEDS: u64 = 20;
 
 /// Runs the tiered storage simulation for one seed.
 pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
-    world::run(seed)
+    seeded_run::run(seed)
 }
 
 #[test]

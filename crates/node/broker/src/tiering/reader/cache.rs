@@ -7,10 +7,10 @@
 use super::chunk::Chunk;
 use super::download::{Downloader, Span, cache_directories, has_space};
 use super::error::{Blocked, ReadFault, Wakeup};
-use super::layout::Layout;
+use super::chunk_layout::Layout;
 use super::lru_map::{Capacity, Slot, SlotState, Slots};
 use crate::common::node_context::NodeContext;
-use crate::tiering::storage::RemoteStorage;
+use crate::tiering::shared_handles::RemoteStorage;
 use futures_util::FutureExt;
 use keld_config::TieringOptions;
 use keld_env::Monotonic;

@@ -1,6 +1,6 @@
 //! A verified run of whole batches from a remote segment, and reads of it.
 
-use super::layout::Layout;
+use super::chunk_layout::Layout;
 use bytes::Bytes;
 use keld_env::File;
 use keld_log::{CacheMiss, FetchData, FileRange, ReadBounds};

@@ -5,11 +5,11 @@
 
 use super::chunk::{BatchTable, Chunk, ChunkData};
 use super::error::ReadFault;
-use super::layout::Layout;
+use super::chunk_layout::Layout;
 use super::local_store_reads;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
-use crate::tiering::storage::RemoteStorage;
+use crate::tiering::shared_handles::RemoteStorage;
 use bytes::Bytes;
 use keld_diagnostics::FaultKind;
 use keld_env::{File, OpenMode};

@@ -5,7 +5,7 @@
 //! other directory may be a network mount, whose reads must not block a worker thread.
 
 use super::chunk::{BatchTable, Chunk, ChunkData};
-use super::layout::Layout;
+use super::chunk_layout::Layout;
 use crate::common::node_context::NodeContext;
 use keld_config::RemoteBackend;
 use keld_env::{Disk, OpenMode};

@@ -7,7 +7,7 @@ use keld_env::Env;
 use keld_pipes::postgres::{identifier, literal};
 use keld_transport::timer;
 
-use super::catalog;
+use super::system_catalogs;
 use super::checkpoint::StoredState;
 use super::slot::{OwnerLabel, ServerIdentity, Slot, companion_name, default_name};
 use crate::postgres::{PgConfig, PgConnection, sqlstate};
@@ -108,7 +108,7 @@ impl OwnedObjects {
         let (mut kept, mut is_managed) = (None, false);
         // The comments decide, because an administrator may have replaced a publication meanwhile.
         for name in [self.slot.clone(), companion_name(&self.slot, "inserts")] {
-            let Some(publication) = catalog::publication(connection, &name).await? else {
+            let Some(publication) = system_catalogs::publication(connection, &name).await? else {
                 continue;
             };
             let label = OwnerLabel::parse(&publication.comment).filter(|it| it.pipe == self.pipe);

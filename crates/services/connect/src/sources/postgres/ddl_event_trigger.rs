@@ -12,7 +12,7 @@
 
 use keld_pipes::postgres::{literal, quoted};
 
-use super::catalog::HAS_IDENTITY;
+use super::system_catalogs::HAS_IDENTITY;
 use super::slot::companion_name;
 use crate::postgres::PgConnection;
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use keld_pipes::postgres::{literal, quoted};
 use keld_transport::timer;
 
-use super::catalog::{self, HAS_IDENTITY, Publication, PublishedTable};
+use super::system_catalogs::{self, HAS_IDENTITY, Publication, PublishedTable};
 use super::checkpoint::Checkpoint;
 use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
@@ -75,8 +75,8 @@ impl Publications {
     ) -> Result<Self, String> {
         let inserts = companion_name(slot, "inserts");
         let mut this = Self { full: slot.to_owned(), inserts: None, owner, notes: Vec::new() };
-        let full = catalog::publication(control, slot).await?;
-        let has_inserts = catalog::publication(control, &inserts).await?.is_some();
+        let full = system_catalogs::publication(control, slot).await?;
+        let has_inserts = system_catalogs::publication(control, &inserts).await?.is_some();
         let is_standby = control.value("SELECT pg_is_in_recovery()").await? == "t";
         let is_labelled = |it: &Publication| OwnerLabel::parse(&it.comment).is_some();
         match full {
@@ -114,7 +114,7 @@ impl Publications {
                  UPDATE and DELETE until the running pipe notices"
             );
         }
-        let current = catalog::publication(control, &inserts).await?;
+        let current = system_catalogs::publication(control, &inserts).await?;
         let label = current.and_then(|it| OwnerLabel::parse(&it.comment));
         if label.is_none_or(|label| label.tables != this.owner.tables) {
             let create = create_inserts(&inserts, &this.configured_scope(), &this.owner);
@@ -148,7 +148,7 @@ impl Publications {
             label.tables.clear();
             "FOR ALL TABLES".to_owned()
         } else {
-            let members = catalog::members(control, &self.full).await?;
+            let members = system_catalogs::members(control, &self.full).await?;
             for_tables(members.into_iter().map(|name| format!("ONLY {name}")))
         };
         control.rows(&create_inserts(inserts, &scope, &label)).await?;
@@ -169,7 +169,7 @@ impl Publications {
                 parse_lsn(&control.value("SELECT pg_current_wal_insert_lsn()").await?)?;
             checkpoint.save().await?;
         }
-        let tables = catalog::tables(control, inserts).await?;
+        let tables = system_catalogs::tables(control, inserts).await?;
         let safe = tables.iter().filter(|table| table.has_identity && table.is_logged);
         let replace = format!(
             "DROP PUBLICATION {name}; CREATE PUBLICATION {name} {}; {}",
@@ -183,7 +183,7 @@ impl Publications {
     /// Returns the names of the publications that the pipe itself created.
     pub(super) async fn created(&self, control: &mut PgConnection) -> Result<Vec<String>, String> {
         let Some(inserts) = self.inserts.clone() else { return Ok(Vec::new()) };
-        let full = catalog::publication(control, &self.full).await?;
+        let full = system_catalogs::publication(control, &self.full).await?;
         let label = full.and_then(|it| OwnerLabel::parse(&it.comment)).filter(|it| !it.is_adopted);
         Ok(label.map(|_| self.full.clone()).into_iter().chain([inserts]).collect())
     }
@@ -228,7 +228,7 @@ impl Publications {
         };
         let mut unlogged = names(&|table| !table.is_logged);
         if self.owner.tables.is_empty() {
-            unlogged = catalog::unlogged(control).await?;
+            unlogged = system_catalogs::unlogged(control).await?;
         }
         warn_of(&mut warnings, "no changes are captured for", &unlogged, " (unlogged or foreign)");
         let pending = names(&|table| checkpoint.pending.contains(&table.oid));
@@ -250,8 +250,8 @@ impl Publications {
         warnings: &mut Vec<String>,
     ) -> Result<Vec<PublishedTable>, String> {
         let name = &self.full;
-        let tables = catalog::tables(control, name).await?;
-        let omitted = catalog::publication(control, name).await?.map(|it| it.omitted);
+        let tables = system_catalogs::tables(control, name).await?;
+        let omitted = system_catalogs::publication(control, name).await?.map(|it| it.omitted);
         let omitted = omitted.unwrap_or_default();
         if !omitted.is_empty() {
             warnings.push(format!("publication {name} does not publish {omitted}"));
@@ -265,7 +265,7 @@ impl Publications {
             );
             warn_of(warnings, "PostgreSQL rejects UPDATE and DELETE on", &keyless, &advice);
         }
-        let missing = catalog::unpublished(control, name, &self.configured_names()).await?;
+        let missing = system_catalogs::unpublished(control, name, &self.configured_names()).await?;
         let advice = format!(": ask the owner of publication {name} to add the table");
         warn_of(warnings, "no changes are captured for", &missing, &advice);
         Ok(tables)
@@ -281,7 +281,7 @@ impl Publications {
         warnings: &mut Vec<String>,
     ) -> Result<Vec<PublishedTable>, String> {
         // A named table may have been dropped and created again.
-        for name in catalog::unpublished(control, inserts, &self.configured_names()).await? {
+        for name in system_catalogs::unpublished(control, inserts, &self.configured_names()).await? {
             let exists = format!("SELECT to_regclass({}) IS NOT NULL", literal(&name));
             let add = format!("ALTER PUBLICATION {} ADD TABLE {name}", quoted(inserts));
             let added = match control.value(&exists).await? == "t" {
@@ -293,8 +293,8 @@ impl Publications {
             }
         }
         // In this order, a table that the event trigger adds in between does not look out of scope.
-        let members = catalog::tables(control, &self.full).await?;
-        let tables = catalog::tables(control, inserts).await?;
+        let members = system_catalogs::tables(control, &self.full).await?;
+        let tables = system_catalogs::tables(control, inserts).await?;
         let in_scope: BTreeSet<u32> = tables.iter().map(|table| table.oid).collect();
         for member in members.iter().filter(|it| !it.has_identity || !in_scope.contains(&it.oid)) {
             let name = &member.name;
@@ -391,12 +391,12 @@ async fn change_scope(
     statements: &str,
 ) -> Result<Result<(), String>, String> {
     let before: BTreeSet<u32> =
-        catalog::tables(control, inserts).await?.iter().map(|table| table.oid).collect();
+        system_catalogs::tables(control, inserts).await?.iter().map(|table| table.oid).collect();
     if let Err(error) = control.attempt(&format!("BEGIN; {statements}")).await? {
         control.rows("ROLLBACK").await?;
         return Ok(Err(error));
     }
-    let after = catalog::tables(control, inserts).await?;
+    let after = system_catalogs::tables(control, inserts).await?;
     let new = after.iter().map(|table| table.oid).filter(|oid| !before.contains(oid));
     checkpoint.request_snapshot(new.collect()).await?;
     control.rows("COMMIT").await?;

@@ -15,7 +15,7 @@ use keld_transport::timer;
 
 use super::checkpoint::Checkpoint;
 use super::publications::Publications;
-use super::{BYTES_MAX, ITEMS_MAX, catalog};
+use super::{BYTES_MAX, ITEMS_MAX, system_catalogs};
 use crate::postgres::{PgConfig, PgConnection, Row};
 
 /// How often to check whether the connection that reads a table snapshot holds a lock that another
@@ -41,7 +41,7 @@ impl SnapshotReader<'_> {
     ) -> Result<BTreeSet<u32>, String> {
         let env = &checkpoint.ctx.place.env;
         let mut reader = PgConnection::open(env, self.config, false).await?;
-        let mut tables = catalog::tables(&mut reader, self.publications.scope()).await?;
+        let mut tables = system_catalogs::tables(&mut reader, self.publications.scope()).await?;
         tables.retain(|table| table.is_logged && only.is_none_or(|only| only.contains(&table.oid)));
         let mut postponed = BTreeSet::new();
         for table in tables {

@@ -8,7 +8,7 @@ mod transactions;
 
 use super::comparison_runner::{Pair, Side};
 use super::topics::{create, topic};
-use crate::seeded::Seeded;
+use crate::seeded_random::Seeded;
 use keld_types::Uuid;
 use keld_wire::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

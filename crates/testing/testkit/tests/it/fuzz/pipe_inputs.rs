@@ -3,7 +3,7 @@
 use super::fuzz;
 use keld_pipes::postgres::PgOutputDecoder;
 use keld_pipes::syslog::SyslogFramer;
-use keld_pipes::{Event, Transform, http_bodies, otlp};
+use keld_pipes::{Event, Transform, json_request_bodies, otlp};
 
 const NOW_NS: i64 = 1_800_000_000_000_000_000;
 
@@ -27,7 +27,7 @@ fn events_of_programs() {
         r#"{"__REALTIME_TIMESTAMP":"1798113600000000","PRIORITY":"3","MESSAGE":[110,255]}"#,
     ]);
     fuzz("bodies", &samples, |bytes| {
-        let Ok(values) = http_bodies::values(bytes) else { return false };
+        let Ok(values) = json_request_bodies::values(bytes) else { return false };
         for value in values {
             let glance = Event::level_of(&value).map(str::to_lowercase);
             let level = written(Event::of_json(value, NOW_NS));

@@ -14,8 +14,8 @@ use serde_json::json;
 use super::{produce_aged, run};
 use crate::console::{http, keld};
 use crate::dashboards::scrape;
-use crate::ecosystem::coordinator;
-use crate::migration::streams_member::Worker;
+use crate::ecosystem_applications::coordinator;
+use crate::migration::simulated_streams_member::Worker;
 use crate::support::{numbered, start};
 
 /// The test groups that consume the topic `orders`. Each entry has the group ID, the group type and

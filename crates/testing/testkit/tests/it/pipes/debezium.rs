@@ -2,10 +2,10 @@
 //! for the same tables.
 
 use super::postgres_fixture::{Database, PASSWORD};
-use super::postgres_generator::{Random, Table, tables, transactions};
+use super::postgres_table_generator::{Random, Table, tables, transactions};
 use super::postgres_types::PRELUDE;
 use super::{node, try_read};
-use crate::ecosystem::{add_connector, worker_settings};
+use crate::ecosystem_applications::{add_connector, worker_settings};
 use crate::transactions::commands::keld;
 use keld_testkit::{Program, TestNode, eventually, eventually_within};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Compares the text forms and compatibility of random schemas with Apache Avro, in a single JVM
 //! run.
 
-use crate::seeded::Seeded;
+use crate::seeded_random::Seeded;
 use keld_schemas::{Format, Policy, Schema};
 use keld_testkit::setup;
 use serde_json::{Value, json};

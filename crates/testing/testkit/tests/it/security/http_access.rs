@@ -1,6 +1,6 @@
 //! Authentication, ACLs and the audit log of the HTTP endpoints.
 
-mod matrix;
+mod route_permissions;
 mod node;
 
 use super::fixture::{PASSWORD, keld};

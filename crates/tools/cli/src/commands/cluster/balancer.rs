@@ -6,7 +6,7 @@ use keld_env::Env;
 use keld_ops::cluster::balancer::{BalancerState, BalancerStatus, Problem, requests};
 use keld_ops::cluster::drain_and_rebalance::PlannedChange;
 use keld_ops::command_error::Outcome;
-use keld_ops::text::human_bytes;
+use keld_ops::text_formatting::human_bytes;
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::stdio::Terminal;
 use serde_json::json;

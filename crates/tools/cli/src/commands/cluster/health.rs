@@ -3,7 +3,7 @@
 use keld_client::Admin;
 use keld_ops::cluster::health::{self, HealthReport, Level};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::text::plural;
+use keld_ops::text_formatting::plural;
 use keld_terminal::output::{OutputFormat, beside};
 use keld_terminal::stdio::Terminal;
 

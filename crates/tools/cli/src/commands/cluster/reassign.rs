@@ -8,11 +8,11 @@ use clap::Args;
 use indicatif::{HumanBytes, HumanDuration};
 use keld_client::Admin;
 use keld_env::Env;
-use keld_ops::arguments::topic_name;
+use keld_ops::shared_arguments::topic_name;
 use keld_ops::cluster::drain_and_rebalance::{DrainRequest, PlanReport, ReassignmentPlan};
-use keld_ops::cluster::{ExecutionReport, balancer, broker_marks, replication_factor};
+use keld_ops::cluster::{ExecutionReport, balancer, drained_and_demoted, replication_factor};
 use keld_ops::command_error::Outcome;
-use keld_ops::text::plural;
+use keld_ops::text_formatting::plural;
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
@@ -166,7 +166,7 @@ pub(super) async fn drain(terminal: &mut Terminal, env: &Env, drain: Drain) -> O
 
 pub(super) async fn undrain(terminal: &mut Terminal, env: &Env, verb: Undrain) -> Outcome {
     let brokers = verb.node.into_iter().map(BrokerId::new).collect();
-    let report = broker_marks::undrain(&verb.connect.admin(env)?, &brokers).await?;
+    let report = drained_and_demoted::undrain(&verb.connect.admin(env)?, &brokers).await?;
     verb.shown.done(terminal, &report.done);
     Ok(())
 }

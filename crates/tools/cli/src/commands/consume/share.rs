@@ -13,7 +13,7 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::Format;
 use keld_ops::schema_serde::Schemas;
 use keld_ops::shutdown_signal::Stop;
-use keld_terminal::share_output::ShareOutput;
+use keld_terminal::share_consumer_output::ShareOutput;
 use keld_terminal::stdio::Terminal;
 
 /// Consumes from a share group and accepts each printed record.

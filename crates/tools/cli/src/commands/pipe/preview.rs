@@ -10,7 +10,7 @@ use keld_pipes::{Classes, LookupTables, Pipe};
 use super::super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::pipes::{Pipes, Trace, TraceStep, trace};
-use keld_ops::user_files;
+use keld_ops::input_files;
 use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 
@@ -68,7 +68,7 @@ async fn latest(env: &Env, args: &TestArgs, pipe: &Pipe) -> Result<LookupTables,
             )));
         }
         let failed = |reason: String| Failure::failed(format!("{file}: {reason}"));
-        let text = user_files::text(file)?;
+        let text = input_files::text(file)?;
         for line in text.split(['\r', '\n']).filter(|line| !line.trim().is_empty()) {
             let (key, value) = line
                 .split_once('\t')
@@ -86,7 +86,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
     let pipes = Pipes::open(env, Client::lazy(env.clone(), ClientConfig::new(Vec::new())));
     let classes = match &args.classes {
         None => Classes::default(),
-        Some(file) => Classes::parse(user_files::properties(Some(file))?.as_map())
+        Some(file) => Classes::parse(input_files::properties(Some(file))?.as_map())
             .map_err(|reason| Failure::failed(format!("{file}: {reason}")))?,
     };
     let pipe = super::read(&pipes, &args.file, &args.settings, &classes)?;

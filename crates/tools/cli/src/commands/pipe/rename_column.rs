@@ -8,7 +8,7 @@ use keld_pipes::{Classes, Pipe};
 
 use super::super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::pipes::{Pipes, tables};
+use keld_ops::pipes::{Pipes, iceberg_tables};
 use keld_terminal::output::print_list;
 use keld_terminal::stdio::Terminal;
 
@@ -52,7 +52,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: RenameColumnAr
         })?;
         Pipe::parse(&name, &definition.settings, pipes.kinds()).map_err(Failure::failed)?
     };
-    let renamed = tables::rename_column(env, &pipe, topic, (&from, &to)).await?;
+    let renamed = iceberg_tables::rename_column(env, &pipe, topic, (&from, &to)).await?;
     print_list(terminal, shown.form(), &["table", "column", "changed"], &renamed);
     Ok(())
 }

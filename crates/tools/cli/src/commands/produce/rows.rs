@@ -9,7 +9,7 @@ use keld_env::Env;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::schema_serde::ValueFormat;
 use keld_ops::shutdown_signal::Stop;
-use keld_ops::text::{plural, shell_quote};
+use keld_ops::text_formatting::{plural, shell_quote};
 use keld_pipes::line_framing::Encoding;
 use keld_pipes::rows::{
     InputState, Row, RowCheckpoint, RowError, RowFormat, RowOptions, RowReader,

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
 use keld_env::Env;
-use keld_ops::arguments::topic_name;
-use keld_ops::backup::load::{self, LoadReport, LoadRequest};
+use keld_ops::shared_arguments::topic_name;
+use keld_ops::backup::load_archive::{self, LoadReport, LoadRequest};
 use keld_ops::backup::save::{self, SaveReport};
 use keld_ops::backup_format::Contents;
 use keld_ops::command_error::Outcome;
-use keld_ops::text::{grouped_plural, plural};
+use keld_ops::text_formatting::{grouped_plural, plural};
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::progress::{TerminalMonitor, rate};
 use keld_terminal::stdio::Terminal;
@@ -104,12 +104,12 @@ pub(super) async fn load(terminal: &mut Terminal, env: &Env, verb: Load) -> Outc
         verb;
     let request = LoadRequest { file, topic, resume, append, salvage, replicas, no_configs };
     let monitor = &mut TerminalMonitor::new(terminal, env);
-    let contents = load::verify(env, &request, monitor).await?;
+    let contents = load_archive::verify(env, &request, monitor).await?;
     if check {
         print_contents(terminal, &contents, shown.form());
         return Ok(());
     }
-    let report = load::load(&connect.admin(env)?, &request, &contents, monitor).await?;
+    let report = load_archive::load(&connect.admin(env)?, &request, &contents, monitor).await?;
     if shown.form() == OutputFormat::Json {
         terminal.report(&[report]);
         return Ok(());

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use keld_ops::text::human_bytes;
+use keld_ops::text_formatting::human_bytes;
 use keld_ops::topics::PartitionInfo;
 use keld_ops::topics::tiering::store_activity;
 use keld_terminal::output::{OutputFormat, ReportTable};

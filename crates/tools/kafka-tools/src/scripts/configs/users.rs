@@ -9,7 +9,7 @@ use keld_security::sasl::scram::{ITERATIONS_MIN, ScramHash};
 use super::added;
 use crate::options::Options;
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::exception;
+use keld_ops::kafka_error_messages::exception;
 use keld_terminal::stdio::Terminal;
 
 const USERS: &str = "users";

@@ -17,7 +17,7 @@ use keld_wire::metadata_records::{
 
 use crate::scripts::KAFKA_VERSION;
 use crate::scripts::configs::format_java_double;
-use keld_ops::arguments::joined;
+use keld_ops::shared_arguments::joined;
 
 /// An entry of the virtual file tree in which `kafka-metadata-shell` shows cluster metadata: a
 /// directory or a text file.

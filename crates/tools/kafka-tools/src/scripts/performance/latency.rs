@@ -13,9 +13,9 @@ use keld_types::TopicPartition;
 
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
-use keld_ops::arguments::{client_config, properties, topic_name};
+use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_messages::kafka_message;
+use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::load_generator::{LoadResult, RandomPayload};
 use keld_terminal::stdio::Terminal;
 

@@ -10,7 +10,7 @@ use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::producer_config;
-use keld_ops::arguments::{add_pairs, client_config, properties, topic_name};
+use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::unescape;
 use keld_ops::load_generator::{Load, LoadRecorder, LoadResult, RandomPayload, produce};
@@ -159,7 +159,7 @@ impl Payload {
             return Ok(Self::RandomPayload(RandomPayload::new(&*env.random, size)));
         }
         let path = options.required("payload-file")?;
-        let text = keld_ops::user_files::text(path)?;
+        let text = keld_ops::input_files::text(path)?;
         let delimiter = unescape(options.get("payload-delimiter").unwrap_or("\\n"))?;
         let delimiter = String::from_utf8_lossy(&delimiter);
         let lines = text.split(&*delimiter).filter(|line| !line.is_empty());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
-use keld_ops::arguments::{joined, topic_name};
+use keld_ops::shared_arguments::{joined, topic_name};
 use keld_ops::command_error::Failure;
 
 /// The value in a reassignment file's `log_dirs` list that lets the broker choose any log

@@ -15,7 +15,7 @@ use super::status::{BalancerState, BalancerStatus, BrokerLoad, FinishedMove, mod
 use super::throttle::AdaptiveThrottle;
 use crate::cluster::placement_plan::{self, Assignment, Goal, Layout, Move, Policy, Rebalance};
 use crate::cluster::planned_change::PlannedChange;
-use crate::text::{human_bytes, plural};
+use crate::text_formatting::{human_bytes, plural};
 
 /// A difference in traffic between brokers is worth a move only if it adds up to
 /// `keld.balancer.min.bytes` within this many seconds.

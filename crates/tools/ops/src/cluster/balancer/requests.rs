@@ -17,13 +17,13 @@ use super::control_loop::{Decision, RecordedMoves};
 use super::observation::BrokerDisks;
 use super::status::BalancerStatus;
 use super::throttle::LatencyHistogram;
-use crate::cluster::broker_marks::alter_defaults;
+use crate::cluster::drained_and_demoted::alter_defaults;
 use crate::cluster::placement_plan::Space;
-use crate::cluster::snapshot;
+use crate::cluster::state_snapshot;
 use crate::command_error::Failure;
-use crate::command_results::Done;
+use crate::shared_reports::Done;
 use crate::diagnostics;
-use crate::kafka_messages::kafka_message;
+use crate::kafka_error_messages::kafka_message;
 
 /// The pseudo-config name for which `DescribeConfigs` returns the [`BalancerStatus`].
 pub const STATUS_REPORT: &str = "keld.balancer.report.status";
@@ -129,9 +129,9 @@ pub async fn measure_disks(
 }
 
 fn disks(directories: &[DescribeLogDirsResult]) -> BrokerDisks {
-    let replicas = directories.iter().flat_map(snapshot::replicas);
+    let replicas = directories.iter().flat_map(state_snapshot::replicas);
     BrokerDisks {
-        takes_replicas: directories.iter().any(snapshot::takes_replicas),
+        takes_replicas: directories.iter().any(state_snapshot::takes_replicas),
         space: Space::of(directories),
         sizes: replicas
             .map(|(name, replica)| (name, u64::try_from(replica.partition_size).unwrap_or(0)))

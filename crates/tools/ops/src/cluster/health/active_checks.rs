@@ -7,10 +7,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use keld_client::Admin;
 
-use super::deadline::in_time;
+use super::check_timeout::in_time;
 use super::finding::{Area, Finding};
 use super::{balance, certificates, dead_letters, links, registry, tiering};
-use crate::cluster::snapshot::ClusterSnapshot;
+use crate::cluster::state_snapshot::ClusterSnapshot;
 
 type Source<'a> = (Area, BoxFuture<'a, Vec<Finding>>);
 

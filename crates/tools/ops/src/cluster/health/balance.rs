@@ -4,8 +4,8 @@ use keld_client::Admin;
 
 use super::finding::{Finding, Level, is_unauthorized};
 use crate::cluster::balancer::{BalancerState, BalancerStatus, Problem, requests};
-use crate::cluster::snapshot::ClusterSnapshot;
-use crate::text::{human_bytes, plural};
+use crate::cluster::state_snapshot::ClusterSnapshot;
+use crate::text_formatting::{human_bytes, plural};
 
 /// Reports health findings from the status of self-balancing. There are none for a single broker or
 /// for Apache Kafka.

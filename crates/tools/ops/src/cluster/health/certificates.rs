@@ -4,7 +4,7 @@ use keld_client::Admin;
 
 use super::finding::{Finding, Level, is_unauthorized};
 use crate::certificate_expiry::{self, ExpiryCheck};
-use crate::cluster::snapshot::ClusterSnapshot;
+use crate::cluster::state_snapshot::ClusterSnapshot;
 
 /// Reports certificates that expire within 30 days. It skips brokers that are fenced or did not
 /// respond before, which other checks report.

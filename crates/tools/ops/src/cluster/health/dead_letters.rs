@@ -11,9 +11,9 @@ use keld_types::{IsolationLevel, TopicName, TopicPartition};
 
 use super::finding::{Finding, Level};
 use super::lag::printable;
-use crate::cluster::snapshot::ClusterSnapshot;
+use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::groups::dead_letter_queues;
-use crate::text::{grouped_plural, human_seconds, shell_arguments};
+use crate::text_formatting::{grouped_plural, human_seconds, shell_arguments};
 
 /// A pipe's dead letters are a warning for this many seconds after the last one, and then a note.
 /// Nothing marks them as handled, so the warning could otherwise last as long as their retention.

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::cluster::snapshot::{self, ClusterSnapshot};
+use crate::cluster::state_snapshot::{self, ClusterSnapshot};
 
 /// The use of one log directory. A size that the broker does not report is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -26,7 +26,7 @@ pub(super) fn usage(snapshot: &ClusterSnapshot) -> Vec<DiskUse> {
         for directory in directories.iter().flatten() {
             let is_online = directory.error_code.is_none();
             let is_known = is_online && directory.total_bytes > 0 && directory.usable_bytes >= 0;
-            let sizes = snapshot::replicas(directory).map(|(_, it)| it.partition_size.max(0));
+            let sizes = state_snapshot::replicas(directory).map(|(_, it)| it.partition_size.max(0));
             disks.push(DiskUse {
                 broker: id.get(),
                 directory: directory.log_dir.to_string(),

@@ -7,7 +7,7 @@ use keld_diagnostics::{GroupBacklog, LagReport, LagTotals, LagTrend};
 use serde::Serialize;
 
 use super::finding::{Finding, Level};
-use crate::text::{grouped_plural, human_seconds, plural, shell_arguments};
+use crate::text_formatting::{grouped_plural, human_seconds, plural, shell_arguments};
 
 /// The health check reports a group whose lag is growing once it is this many seconds behind.
 const GROWING_S_MIN: i64 = 30;

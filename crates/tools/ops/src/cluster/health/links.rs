@@ -7,7 +7,7 @@ use keld_links::{LinkState, LinkStatus};
 
 use super::finding::{Finding, Level};
 use crate::links::{first_problem, statuses};
-use crate::text::{human_seconds, shell_arguments};
+use crate::text_formatting::{human_seconds, shell_arguments};
 
 /// The mirroring lag at which the health check reports a cluster link. The alert `KeldMirrorBehind`
 /// uses the same threshold.

@@ -5,9 +5,9 @@ use keld_pipes::{State, Status, TOPIC};
 use keld_types::TopicName;
 
 use super::finding::{Finding, Level};
-use crate::cluster::snapshot::ClusterSnapshot;
+use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::pipes::Pipes;
-use crate::text::shell_quote;
+use crate::text_formatting::shell_quote;
 
 /// Reads the pipes' statuses. They are empty if the cluster has no pipes, or if the user may not
 /// describe their topic.

@@ -7,11 +7,11 @@ use keld_client::Admin;
 use keld_diagnostics::{GroupBacklog, LagReport};
 use keld_pipes::State;
 
-use super::deadline::in_time;
+use super::check_timeout::in_time;
 use super::finding::{Area, Finding, Level};
 use super::lag::{self, LagOverview};
 use super::{dead_letters, pipes};
-use crate::cluster::snapshot::ClusterSnapshot;
+use crate::cluster::state_snapshot::ClusterSnapshot;
 use crate::groups::{self, is_progress_group, pipe_of};
 
 /// Runs the health checks of the pipes (built-in connectors), their dead-letter topics and consumer

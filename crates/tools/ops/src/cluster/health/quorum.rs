@@ -7,8 +7,8 @@ use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState}
 use serde::Serialize;
 
 use super::finding::{Finding, Level, is_unauthorized, unauthorized};
-use crate::cluster::snapshot::ClusterSnapshot;
-use crate::text::plural;
+use crate::cluster::state_snapshot::ClusterSnapshot;
+use crate::text_formatting::plural;
 
 /// The health check reports a voter or broker that lags more than this many milliseconds behind the
 /// metadata log's leader. It is twenty times the fetch interval on an idle log.

@@ -4,7 +4,7 @@ use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_types::TopicName;
 
 use super::finding::{Finding, Level};
-use crate::cluster::snapshot::ClusterSnapshot;
+use crate::cluster::state_snapshot::ClusterSnapshot;
 
 /// The topic in which Keld's and Confluent's registries store schemas.
 const TOPIC: &str = "_schemas";

@@ -6,8 +6,8 @@ use keld_client::{PartitionDescription, TopicDescription};
 use keld_types::{BrokerId, TopicName, TopicPartition};
 
 use super::finding::{Finding, Level, is_unauthorized, unauthorized};
-use crate::cluster::snapshot::{self, ClusterSnapshot};
-use crate::text::{human_bytes, plural};
+use crate::cluster::state_snapshot::{self, ClusterSnapshot};
+use crate::text_formatting::{human_bytes, plural};
 
 /// Reports replicas whose files are corrupt, missing or inaccessible to the node's user.
 pub(super) fn damaged(snapshot: &ClusterSnapshot) -> Vec<Finding> {
@@ -318,7 +318,7 @@ pub(super) fn directories(snapshot: &ClusterSnapshot, free_min: u8) -> Vec<Findi
                     format!("repair the disk and restart broker {id}; until then its replicas there are out of sync"),
                 ));
             } else if directory.is_cordoned {
-                let held = snapshot::replicas(directory).count();
+                let held = state_snapshot::replicas(directory).count();
                 findings.push(Finding::new(
                     Level::Note,
                     format!(

@@ -9,7 +9,7 @@ use keld_wire::messages::describe_log_dirs_response::{
 use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState, TopicData};
 
 use super::*;
-use crate::cluster::snapshot::RegisteredBroker;
+use crate::cluster::state_snapshot::RegisteredBroker;
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId::new).collect()

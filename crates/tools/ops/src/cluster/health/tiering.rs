@@ -9,8 +9,8 @@ use keld_diagnostics::{FaultKind, StoreStatus, TieringFault, TieringStatus};
 use keld_types::BrokerId;
 
 use super::finding::{Finding, Level, is_unauthorized};
-use crate::cluster::snapshot::ClusterSnapshot;
-use crate::text::{human_bytes, plural};
+use crate::cluster::state_snapshot::ClusterSnapshot;
+use crate::text_formatting::{human_bytes, plural};
 use crate::topics::tiering::{query, store_activity};
 
 /// The topic whose existence shows that a cluster uses tiered storage.

@@ -6,7 +6,7 @@ use std::fmt;
 use keld_types::{BrokerId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use crate::text::{human_bytes, plural};
+use crate::text_formatting::{human_bytes, plural};
 
 /// The purpose of a partition move. The variants are ordered from most to least important.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

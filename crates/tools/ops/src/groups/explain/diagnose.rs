@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_client::{GroupDescription, GroupMember};
 use keld_types::{IsolationLevel, ProducerId, TopicPartition, TransactionalId};
 
-use super::wording::{command, member_name, name_list};
+use super::message_fragments::{command, member_name, name_list};
 use super::{Finding, OpenTransaction, Symptoms, Unread, stalls};
 use crate::groups::lag_sampling::{Rates, partition_rates};
-use crate::text::{plural, shell_arguments};
+use crate::text_formatting::{plural, shell_arguments};
 
 /// A partition counts as hot only if it has at least this percentage of the written records and of
 /// the group's lag.

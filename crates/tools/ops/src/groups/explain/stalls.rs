@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_client::GroupMember;
 use keld_types::{IsolationLevel, TopicPartition};
 
-use super::wording::{command, member_name, name_list};
+use super::message_fragments::{command, member_name, name_list};
 use super::{Finding, Symptoms};
 use crate::groups::lag_sampling::PartitionOffsets;
-use crate::text::plural;
+use crate::text_formatting::plural;
 
 /// An unread record is overdue after this many milliseconds. Consumers commit every 5 s by default.
 const OVERDUE_MS: i64 = 6_000;

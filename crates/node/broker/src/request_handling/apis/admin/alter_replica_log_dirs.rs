@@ -3,7 +3,7 @@
 use super::AdminApi;
 use super::describe_log_dirs::absolute;
 use crate::common::error_codes::missing_partition_code;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::Str;

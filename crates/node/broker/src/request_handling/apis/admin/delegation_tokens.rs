@@ -3,13 +3,13 @@
 //! These APIs reject unauthenticated clients and clients that authenticated with a token.
 
 use super::AdminApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use bytes::Bytes;
 use keld_config::Secret;
 use keld_controller::{Command, Reply as ControllerReply, Token, TokenCommand};
 use keld_security::acl::{AclOperation, ResourceType};
-use keld_security::delegation::TokenKey;
+use keld_security::delegation_token::TokenKey;
 use keld_types::{AuthMethod, ErrorCode, Principal};
 use keld_wire::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,

@@ -1,7 +1,7 @@
 //! DescribeAcls: lists the ACLs that match a filter.
 
 use super::AdminApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_security::acl::{Acl, AclFilter};
 use keld_types::ErrorCode;

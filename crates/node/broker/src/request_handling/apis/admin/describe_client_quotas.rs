@@ -1,7 +1,7 @@
 //! DescribeClientQuotas: lists the quotas that match a filter.
 
 use super::AdminApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_metadata::QuotaEntity;
 use keld_types::ErrorCode;

@@ -2,17 +2,17 @@
 
 use super::AdminApi;
 use crate::common::error_codes::INVALID_REQUEST;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
-use keld_config::describe::{self, ConfigEntry};
+use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
     DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse,
 };
 use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::AclOperation;
-use keld_security::expiry::{EXPIRY_QUERY, StoreEntry};
+use keld_security::certificate_expiry::{EXPIRY_QUERY, StoreEntry};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -181,18 +181,18 @@ fn describe_resource(
             let names = resource.configuration_keys.as_deref().unwrap_or_default();
             let is_wanted =
                 |option: &str| names.is_empty() || names.iter().any(|name| name.as_str() == option);
-            Ok(describe::topic(&layers, &config, &overrides(), is_wanted))
+            Ok(describe_configs::topic(&layers, &config, &overrides(), is_wanted))
         }
         ConfigResourceType::Broker if name.is_empty() => {
-            let options = describe::broker_defaults(&layers).into_iter();
-            Ok(options.chain(describe::links(&overrides())).collect())
+            let options = describe_configs::broker_defaults(&layers).into_iter();
+            Ok(options.chain(describe_configs::links(&overrides())).collect())
         }
         ConfigResourceType::Broker => {
             check_own_id(api, name, " or empty string,")?;
             if let Some(report) = link_report(api, resource) {
                 return Ok(report);
             }
-            Ok(describe::broker(&layers))
+            Ok(describe_configs::broker(&layers))
         }
         ConfigResourceType::BrokerLogger if name.is_empty() => {
             Err(invalid("Broker id must not be empty".to_owned()))
@@ -204,11 +204,11 @@ fn describe_resource(
         ConfigResourceType::ClientMetrics if name.is_empty() => {
             Err(invalid("Client metrics subscription name must not be empty".to_owned()))
         }
-        ConfigResourceType::ClientMetrics => Ok(describe::client_metrics(&overrides())),
+        ConfigResourceType::ClientMetrics => Ok(describe_configs::client_metrics(&overrides())),
         ConfigResourceType::Group if name.is_empty() => {
             Err(invalid("Group name must not be empty".to_owned()))
         }
-        ConfigResourceType::Group => Ok(describe::group(&layers, &config, &overrides())),
+        ConfigResourceType::Group => Ok(describe_configs::group(&layers, &config, &overrides())),
         ConfigResourceType::Unknown(id) => Err(invalid(format!("Unsupported resource type: {id}"))),
     }
 }
@@ -237,7 +237,7 @@ fn entries(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> 
     let entry = |line: String| ConfigEntry {
         name: name.to_owned(),
         value: Some(line),
-        source: describe::ConfigSource::DynamicBroker,
+        source: describe_configs::ConfigSource::DynamicBroker,
         is_sensitive: false,
         is_read_only: true,
         synonyms: Vec::new(),
@@ -268,7 +268,7 @@ fn root_logger(level: &str) -> ConfigEntry {
     ConfigEntry {
         name: "root".to_owned(),
         value: Some(level.to_ascii_uppercase()),
-        source: describe::ConfigSource::BrokerLogger,
+        source: describe_configs::ConfigSource::BrokerLogger,
         is_sensitive: false,
         is_read_only: true,
         synonyms: Vec::new(),
@@ -331,7 +331,7 @@ fn row(
         config_type: entry.type_id,
         documentation: match entry.source {
             // Kafka leaves a logger's field at its default, whatever the request asks for.
-            describe::ConfigSource::BrokerLogger => Some(Str::default()),
+            describe_configs::ConfigSource::BrokerLogger => Some(Str::default()),
             _ => entry.documentation.filter(|_| include_documentation).map(Str::from),
         },
         ..DescribeConfigsResourceResult::default()

@@ -2,7 +2,7 @@
 
 use super::AdminApi;
 use crate::data_plane::replicas::logs::LogDir;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_env::DiskSpace;
 use keld_types::{ErrorCode, TopicName, TopicPartition};

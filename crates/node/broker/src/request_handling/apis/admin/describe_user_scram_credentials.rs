@@ -1,7 +1,7 @@
 //! DescribeUserScramCredentials: the SCRAM mechanisms and iteration counts of users.
 
 use super::AdminApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::ErrorCode;
 use keld_wire::Str;

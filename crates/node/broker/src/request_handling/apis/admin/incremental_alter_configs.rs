@@ -1,7 +1,7 @@
 //! IncrementalAlterConfigs: submitted to the controller.
 
 use super::{AdminApi, local_config_validation};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;

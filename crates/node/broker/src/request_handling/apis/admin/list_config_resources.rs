@@ -1,7 +1,7 @@
 //! ListConfigResources: lists the resources that have or can have configs.
 
 use super::AdminApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_metadata::{ClusterImage, ConfigResourceType};
 use keld_types::ErrorCode;

@@ -4,9 +4,9 @@
 //! The controller cannot do that: it has neither this node's `server.properties` nor its keystores.
 
 use crate::common::node_context::NodeContext;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::ResponseEdit;
-use crate::security::{store_placeholders, store_validation};
+use crate::security::{keystore_placeholders, keystore_validation};
 use bytes::Bytes;
 use keld_config::{NodeConfig, is_store_option};
 use keld_controller::{ApiError, validate_node_change};
@@ -224,7 +224,7 @@ fn validate(
     // An error shows the reference in place of a resolved path, which could be any file's content.
     let mut references = BTreeMap::new();
     let mut resolve = |name: &str, value: &str| {
-        let resolved = store_placeholders::resolved_value(&layers, name, value)?;
+        let resolved = keystore_placeholders::resolved_value(&layers, name, value)?;
         let path = resolved.as_deref().map(str::trim).unwrap_or_default();
         if name.ends_with(".location") && !path.is_empty() {
             references.insert(path.to_owned(), value.to_owned());
@@ -253,7 +253,7 @@ fn validate(
         return Ok(());
     }
     let sets_store = changes.iter().any(|(name, ..)| is_store_option(name));
-    store_validation::check(node_context, &new, sets_store).map_err(|error| {
+    keystore_validation::check(node_context, &new, sets_store).map_err(|error| {
         let hide =
             |text: String, (path, reference): (&String, &String)| text.replace(path, reference);
         invalid(references.iter().fold(error.0, hide))

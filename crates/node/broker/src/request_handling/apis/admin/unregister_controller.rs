@@ -1,7 +1,7 @@
 //! UnregisterController: submitted to the controller.
 
 use super::{AdminApi, done};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_controller::Command;
 use keld_types::BrokerId;

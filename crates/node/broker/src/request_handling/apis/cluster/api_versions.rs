@@ -3,7 +3,7 @@
 use super::ClusterApi;
 use super::get_telemetry_subscriptions::client;
 use super::telemetry::is_offered;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_metadata::{ClusterImage, Feature, MetadataVersion};
 use keld_net::{ClientSoftware, Session};

@@ -2,7 +2,7 @@
 
 use super::ClusterApi;
 use crate::common::cluster_view::{CLUSTER_OPERATIONS, ClusterView};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::{BrokerId, ErrorCode};
 use keld_wire::Str;

@@ -2,7 +2,7 @@
 
 use super::ClusterApi;
 use crate::common::cluster_view::{ClusterView, TOPIC_OPERATIONS, plain_ids};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_metadata::TopicImage;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};

@@ -2,7 +2,7 @@
 
 use super::ClusterApi;
 use super::telemetry::{ACCEPTED_COMPRESSION, Client};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::Uuid;
 use keld_wire::Str;

@@ -4,7 +4,7 @@ use super::ClusterApi;
 use super::metadata_entries::{NO_CONTROLLER, brokers, describe};
 use super::metadata_response_cache::CacheQuery;
 use crate::common::cluster_view::{CLUSTER_OPERATIONS, ClusterView, TOPIC_OPERATIONS};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use bytes::Bytes;
 use keld_metadata::{ClusterImage, TopicImage};

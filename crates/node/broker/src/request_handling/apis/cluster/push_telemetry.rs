@@ -3,7 +3,7 @@
 use super::ClusterApi;
 use super::get_telemetry_subscriptions::client;
 use super::telemetry::Push;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_wire::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use std::sync::Arc;

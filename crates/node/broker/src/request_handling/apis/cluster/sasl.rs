@@ -2,7 +2,7 @@
 //! no authentication. The actual SASL exchange is in `crate::security::authentication`.
 
 use super::ClusterApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::ErrorCode;
 use keld_wire::Str;

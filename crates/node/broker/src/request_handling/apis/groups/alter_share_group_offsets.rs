@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use super::share_coordinator_calls::{begin, confirmed, decide, run_detached};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::ShareGroupResponse;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};

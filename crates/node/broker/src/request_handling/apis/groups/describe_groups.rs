@@ -1,7 +1,7 @@
 //! DescribeGroups: classic groups with their members.
 
 use super::GroupsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_wire::messages::describe_groups_response::DescribedGroup;
 use keld_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};

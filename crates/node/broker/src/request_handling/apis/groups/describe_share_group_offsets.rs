@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::coordinators::share_state::StateApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use futures_util::future::join_all;
 use keld_coordinator::ShareStateResult;

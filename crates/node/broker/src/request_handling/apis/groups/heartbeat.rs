@@ -1,7 +1,7 @@
 //! Heartbeat of a classic group.
 
 use super::GroupsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! ListGroups: the groups whose coordinator is this node.
 
 use super::GroupsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_wire::messages::{ListGroupsRequest, ListGroupsResponse};
 use std::sync::Arc;

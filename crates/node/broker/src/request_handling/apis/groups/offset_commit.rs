@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;

@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::ShardReply;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::{ErrorCode, PartitionIndex, TopicName};

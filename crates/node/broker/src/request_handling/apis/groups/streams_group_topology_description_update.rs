@@ -2,7 +2,7 @@
 //! Heartbeat responses never ask for a description.
 
 use super::GroupsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::ErrorCode;
 use keld_wire::messages::{

@@ -1,7 +1,7 @@
 //! DescribeQuorum: the metadata log's leader, epoch, offsets and voters.
 
 use super::QuorumApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_quorum::{QuorumStatus, ReplicaStatus};
 use keld_types::{BrokerId, ErrorCode, Offset};

@@ -2,7 +2,7 @@
 //! (`crate::controller_client`).
 
 use super::QuorumApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::security::audit::AuditReport;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Raft requests on a controller listener. They are passed to `keld-quorum` unchanged.
 
 use super::QuorumApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_wire::messages::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, VoteRequest,

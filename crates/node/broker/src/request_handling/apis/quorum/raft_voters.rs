@@ -1,7 +1,7 @@
 //! AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853): voter changes on the leader.
 
 use super::QuorumApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_controller::ApiError;
 use keld_quorum::VoterEdit;

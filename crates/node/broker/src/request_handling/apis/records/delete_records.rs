@@ -3,7 +3,7 @@
 
 use super::RecordsApi;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_replication::{Deleted, Partition};
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName};

@@ -6,7 +6,7 @@
 //! else fails, the client gets an unfiltered response and filters it itself.
 
 use super::{RecordsApi, fetch};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
 use keld_filter::BatchFilter;
 use keld_record::{BatchHeader, HEADER_LENGTH};

@@ -3,7 +3,7 @@
 use super::RecordsApi;
 use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::tiering::reader::{OffsetLookup, TieredQuery};
 use futures_util::future::join_all;

@@ -2,7 +2,7 @@
 
 use super::RecordsApi;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_log::EpochEndOffset as Found;
 use keld_types::{ErrorCode, LeaderEpoch, PartitionIndex};

@@ -9,7 +9,7 @@ mod pipe_owner_headers;
 mod schema_validation;
 
 use super::RecordsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use append_batches::{Producer, ResponseBuilder};
 use keld_wire::messages::ProduceRequest;

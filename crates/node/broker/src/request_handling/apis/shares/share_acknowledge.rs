@@ -3,7 +3,7 @@
 use super::SharesApi;
 use super::acknowledgements::{AckBatch, Renewal, acknowledge};
 use crate::coordinators::shares::{SessionRequest, ShareSettings};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::apis::records::leader_hint::LeaderEndpoints;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};

@@ -2,7 +2,7 @@
 
 use super::{TransactionsApi, fenced_as};
 use crate::controller_client::OFFSETS_TOPIC;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::{AddPartitions, Producer, TransactionReply, TransactionVersion};
 use keld_types::{

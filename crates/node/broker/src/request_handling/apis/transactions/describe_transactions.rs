@@ -1,7 +1,7 @@
 //! DescribeTransactions: the current state of transactional ids.
 
 use super::TransactionsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_types::ErrorCode;
 use keld_wire::Str;

@@ -1,7 +1,7 @@
 //! EndTxn: commits or aborts. From version 5 on it returns the next producer id and epoch.
 
 use super::{TransactionsApi, fenced_as};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::{EndTransaction, Producer, TransactionReply, TransactionVersion};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};

@@ -1,7 +1,7 @@
 //! InitProducerId: assigns a producer id. For a transactional id, it also fences earlier producers.
 
 use super::{TransactionsApi, fenced_as};
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};

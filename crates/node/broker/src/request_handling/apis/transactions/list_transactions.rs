@@ -1,7 +1,7 @@
 //! ListTransactions: the transactional ids that are coordinated here.
 
 use super::TransactionsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::{NameRegex, TransactionInfo, TransactionStatus};
 use keld_types::{ErrorCode, TransactionalId};

@@ -2,7 +2,7 @@
 //! transaction coordinator or an administrator.
 
 use super::TransactionsApi;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use futures_util::future::join_all;
 use keld_replication::TransactionMarker;

@@ -2,7 +2,7 @@
 
 use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
 use super::schema_validation;
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::apis::records::RecordsApi;
 use keld_record::RecordBatch;

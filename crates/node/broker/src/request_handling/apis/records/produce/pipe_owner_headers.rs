@@ -2,9 +2,9 @@
 //! `__keld_pipes`. A pipe is a built-in connector.
 //!
 //! A pipe runs with its owner's permissions, and clients write definitions directly, so the owner
-//! in a record's value proves nothing. `keld-pipes` reads these headers in `ownership.rs`.
+//! in a record's value proves nothing. `keld-pipes` reads these headers in `pipe_owner.rs`.
 
-use crate::network::context::RequestContext;
+use crate::network::request_context::RequestContext;
 use keld_record::{BatchBuilder, BatchProducer, Compression, Header, Record, RecordBatch};
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::{ErrorCode, TopicName};

@@ -6,7 +6,7 @@
 //! retriable error.
 
 use super::append_batches::{Prepared, ProduceError};
-use crate::data_plane::schemas::{ExpectedSchema, SchemaError, Validator};
+use crate::data_plane::schema_validation_settings::{ExpectedSchema, SchemaError, Validator};
 use crate::request_handling::apis::records::RecordsApi;
 use keld_config::SubjectNaming;
 use keld_record::{Record, RecordIndexError, ValidateError};

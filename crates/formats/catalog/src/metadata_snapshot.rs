@@ -1,0 +1,115 @@
+//! A snapshot of a cluster's metadata for the restore catalog: topics, ACLs and settings. It never
+//! contains a secret.
+
+use crate::stored_id::Id;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Config values by name.
+pub type Configs = BTreeMap<String, String>;
+
+/// The restorable part of a cluster's metadata.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct Metadata {
+    /// The ID of the cluster that wrote this metadata snapshot.
+    pub cluster_id: String,
+    /// All topics except internal ones, by name.
+    pub topics: Vec<TopicEntry>,
+    /// Deleted compacted topics whose backup copies are still in the object store.
+    pub deleted_topics: Vec<DeletedTopic>,
+    /// All ACLs, including those that grant roles.
+    pub acls: Vec<AclEntry>,
+    /// Dynamic settings other than those of topics.
+    pub settings: Settings,
+    /// The names of the SCRAM users. Their credentials are not stored.
+    pub scram_users: Vec<String>,
+}
+
+/// A topic's metadata as saved in the restore catalog.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TopicEntry {
+    /// The topic's name.
+    pub name: String,
+    /// The topic's id.
+    pub id: Id,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The replication factor.
+    pub replicas: i16,
+    /// Whether and how the object store holds the topic's records.
+    pub storage: Storage,
+    /// The topic's config overrides.
+    pub configs: Configs,
+    /// The broker defaults that the topic inherited for settings that affect which records are
+    /// kept. If the new cluster has a different default, a restore sets the old value as a topic
+    /// config.
+    pub inherited: Configs,
+    /// How long the topic's backup copies stay in the object store after the topic is deleted, in
+    /// milliseconds.
+    pub delete_grace_ms: i64,
+}
+
+/// The form in which the object store holds a topic's records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Storage {
+    /// The records are in the remote segments of tiered storage.
+    Tiered,
+    /// The topic is compacted, and its records are in backup copies in the object store.
+    Copied,
+    /// The records are only on the brokers' disks, not in the object store.
+    Local,
+}
+
+/// A deleted compacted topic whose backup copies stay in the object store until its grace period
+/// ends.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DeletedTopic {
+    /// The topic's id.
+    pub id: Id,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The time until which the deleted topic's backup copies stay in the object store, in Unix
+    /// milliseconds.
+    pub expires_ms: i64,
+}
+
+/// An ACL in the restore catalog. Its resource type, pattern type, operation and permission are
+/// spelled as Kafka's tools accept them.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct AclEntry {
+    /// The resource type, such as `Topic`.
+    pub resource_type: String,
+    /// The ACL's pattern type: `Literal` or `Prefixed`.
+    pub pattern: String,
+    /// The resource name or prefix.
+    pub name: String,
+    /// The principal, such as `User:anna`.
+    pub principal: String,
+    /// The client host, or `*`.
+    pub host: String,
+    /// The operation, such as `Read`.
+    pub operation: String,
+    /// `Allow` or `Deny`.
+    pub permission: String,
+}
+
+/// A cluster's dynamic settings.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct Settings {
+    /// Cluster-wide broker options.
+    pub brokers: Configs,
+    /// Group options, by group id.
+    pub groups: BTreeMap<String, Configs>,
+    /// Client quotas.
+    pub quotas: Vec<Quota>,
+}
+
+/// The client quotas of one entity.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Quota {
+    /// The entity's names by type, such as `user`. `None` is the default entity of that type.
+    pub entity: BTreeMap<String, Option<String>>,
+    /// The quota limits, by quota name such as `producer_byte_rate`.
+    pub values: BTreeMap<String, f64>,
+}

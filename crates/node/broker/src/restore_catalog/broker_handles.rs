@@ -1,0 +1,83 @@
+//! The broker components that the restore catalog's tasks use.
+
+use crate::common::node_context::NodeContext;
+use crate::coordinators::coordinator_runtime::Groups;
+use crate::coordinators::transactions::Transactions;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::tiering::reader::RemoteReader;
+use crate::tiering::shared_handles::RemoteStorage;
+use keld_catalog::{Id, Problem};
+use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
+use keld_object_store::ObjectStore;
+use keld_tiering::METADATA_TOPIC;
+use keld_types::TopicName;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Handles to the broker components that the restore catalog uses.
+#[derive(Debug)]
+pub(crate) struct CatalogParts {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) remote: Arc<RemoteStorage>,
+    pub(crate) reader: Arc<RemoteReader>,
+}
+
+impl CatalogParts {
+    pub(super) fn store(&self) -> &dyn ObjectStore {
+        &*self.remote.store
+    }
+
+    /// The store's location, for messages.
+    pub(super) fn location(&self) -> String {
+        self.store().location("").trim_end_matches('/').to_owned()
+    }
+
+    /// The interval between the restore catalog's marks (offset snapshots), or `None` if the
+    /// catalog is disabled.
+    pub(super) fn interval(&self) -> Option<Duration> {
+        let ms = u64::try_from(self.node_context.config().catalog.interval_ms).unwrap_or(0);
+        (ms > 0).then(|| Duration::from_millis(ms))
+    }
+
+    /// The id of this cluster's restore catalog. It is the topic id of `__remote_log_metadata`, so
+    /// it changes exactly when the cluster loses the metadata of its remote segments.
+    pub(super) fn catalog_id(&self) -> Option<Id> {
+        let image = self.node_context.image();
+        image.topic(&TopicName::new(METADATA_TOPIC)).map(|topic| topic.id.into())
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.node_context.env.clock.wall_ms()
+    }
+
+    pub(super) async fn sleep(&self, duration: Duration) {
+        let clock = &self.node_context.env.clock;
+        clock.sleep_until(clock.monotonic() + duration).await;
+    }
+
+    /// Runs work on a local log, which may block.
+    pub(super) async fn on_log<T: Send + 'static, E: Display + Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, E> + Send + 'static,
+    ) -> Result<T, Problem> {
+        match self.node_context.env.block("catalog", work).await {
+            Some(result) => result.map_err(cluster_problem),
+            None => Err(cluster_problem("the broker is stopping")),
+        }
+    }
+}
+
+/// Builds the error for a restore or catalog operation that failed because of this cluster, not
+/// because of the object store.
+pub(super) fn cluster_problem(error: impl Display) -> Problem {
+    Problem::new(error.to_string(), "see `keld cluster health`, then run the same command again")
+}
+
+/// A topic's config overrides.
+pub(super) fn overrides<'a>(image: &'a ClusterImage, topic: &TopicName) -> Option<&'a ConfigMap> {
+    image.config(&ConfigResource::topic(topic.as_str())).map(|configs| &**configs)
+}

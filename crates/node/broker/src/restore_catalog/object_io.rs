@@ -1,0 +1,66 @@
+//! Reads and writes the objects of the restore catalog, and turns failures into error messages for
+//! `keld restore`.
+
+use bytes::Bytes;
+use keld_catalog::{Problem, object_keys};
+use keld_object_store::{ObjectStore, StoreError};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt::Display;
+
+pub(super) fn store_problem(error: StoreError) -> Problem {
+    Problem::new(
+        error.to_string(),
+        "check the store and the brokers' keld.remote.* options, then run the same command again",
+    )
+}
+
+/// Reads an object and decodes it. The inner error names the object, and says that it is missing or
+/// why it cannot be read.
+pub(super) async fn read<T, E: Display>(
+    store: &dyn ObjectStore,
+    key: &str,
+    decode: impl Fn(Bytes) -> Result<T, E>,
+) -> Result<Result<T, String>, Problem> {
+    let attempt = |bytes: Option<Bytes>| match bytes {
+        None => Err(format!("{} is missing", store.location(key))),
+        Some(bytes) => {
+            decode(bytes).map_err(|error| format!("cannot read {}: {error}", store.location(key)))
+        }
+    };
+    if let Ok(decoded) = attempt(store.get(key, None).await.map_err(store_problem)?) {
+        return Ok(Ok(decoded));
+    }
+    // The damage may have happened in transit.
+    Ok(attempt(store.get(key, None).await.map_err(store_problem)?))
+}
+
+/// Reads the version of a restore catalog object, either cluster metadata or an offset snapshot,
+/// that was written at `time_ms`.
+pub(super) async fn read_version<T: DeserializeOwned>(
+    store: &dyn ObjectStore,
+    directory: &str,
+    time_ms: i64,
+) -> Result<Result<T, String>, Problem> {
+    read(store, &object_keys::version(directory, time_ms), |bytes| keld_catalog::decode(&bytes)).await
+}
+
+pub(super) async fn write_version(
+    store: &dyn ObjectStore,
+    directory: &str,
+    time_ms: i64,
+    body: &(impl Serialize + Sync),
+) -> Result<(), Problem> {
+    let bytes = keld_catalog::encode(body).into();
+    store.put(&object_keys::version(directory, time_ms), bytes).await.map_err(store_problem)
+}
+
+/// Lists the versions of a restore catalog object in the store's `directory`. Each is identified by
+/// its write time in Unix milliseconds. The result is ascending.
+pub(super) async fn versions(
+    store: &dyn ObjectStore,
+    directory: &str,
+) -> Result<Vec<i64>, Problem> {
+    let objects = store.list(directory, "").await.map_err(store_problem)?;
+    Ok(objects.iter().filter_map(|object| object_keys::version_time(&object.name)).collect())
+}

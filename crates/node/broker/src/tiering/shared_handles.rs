@@ -1,0 +1,93 @@
+//! The handles that every part of tiered storage shares: the store, the segment metadata and the
+//! current faults.
+
+use super::fault_status::{FaultSlot, Faults, PartitionWork};
+use super::metadata::RemoteMetadata;
+use super::object_store_access::RemoteStore;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::TopicCreator;
+use keld_config::TieringOptions;
+use keld_diagnostics::FaultKind;
+use keld_object_store::ObjectStore;
+use keld_types::TopicIdPartition;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Remote storage, on a broker that has tiered storage turned on.
+#[derive(Debug)]
+pub(crate) struct RemoteStorage {
+    pub(crate) store: Arc<RemoteStore>,
+    pub(crate) metadata: Arc<RemoteMetadata>,
+    pub(super) node_context: Arc<NodeContext>,
+    pub(super) faults: Arc<Faults>,
+    /// The tiered storage options at startup.
+    initial_options: TieringOptions,
+    /// For each partition with a remote read fault, the key of the object that could not be read.
+    unreadable: Mutex<BTreeMap<TopicIdPartition, String>>,
+}
+
+impl RemoteStorage {
+    /// Returns `None` if tiered storage is off. `injected` replaces the configured store.
+    pub(crate) fn new(
+        node_context: &Arc<NodeContext>,
+        topics: &Arc<TopicCreator>,
+        injected: Option<Arc<dyn ObjectStore>>,
+    ) -> Option<Arc<Self>> {
+        let options = node_context.config().tiering.clone()?;
+        let context = || Arc::clone(node_context);
+        let faults = Arc::new(Faults::new(context()));
+        let store =
+            RemoteStore::new(context(), options.store.clone(), Arc::clone(&faults), injected);
+        Some(Arc::new(Self {
+            store: Arc::new(store),
+            metadata: Arc::new(RemoteMetadata::new(context(), Arc::clone(topics))),
+            node_context: context(),
+            faults,
+            initial_options: options,
+            unreadable: Mutex::default(),
+        }))
+    }
+
+    /// Calls `read` with the current tiered storage options, some of which can change at run time.
+    pub(super) fn option<T>(&self, read: impl FnOnce(&TieringOptions) -> T) -> T {
+        read(self.node_context.config().tiering.as_ref().unwrap_or(&self.initial_options))
+    }
+
+    /// Reports that the object `key` of a partition is missing, damaged or encrypted.
+    pub(crate) fn report_read_fault(
+        &self,
+        id: TopicIdPartition,
+        kind: FaultKind,
+        key: &str,
+        message: String,
+    ) {
+        self.unreadable().insert(id, key.to_owned());
+        self.faults.report(FaultSlot::Partition(id, PartitionWork::Read), kind, message);
+    }
+
+    /// Clears a partition's remote read fault, if the object that could not be read was `key`.
+    pub(crate) fn clear_read_fault(&self, id: TopicIdPartition, key: &str) {
+        let mut unreadable = self.unreadable();
+        if unreadable.get(&id).is_some_and(|known| known == key) {
+            unreadable.remove(&id);
+            self.faults.clear(FaultSlot::Partition(id, PartitionWork::Read));
+        }
+    }
+
+    /// The key of the object in the object store that partition `id` is currently reported as
+    /// unable to read, if any.
+    pub(super) fn unreadable_key(&self, id: TopicIdPartition) -> Option<String> {
+        self.unreadable().get(&id).cloned()
+    }
+
+    /// Clears the tiered storage faults of the partitions that no longer have a replica on this
+    /// broker, which are those for which `is_local` returns `false`.
+    pub(super) fn retain_faults(&self, is_local: impl Fn(TopicIdPartition) -> bool) {
+        self.unreadable().retain(|id, _| is_local(*id));
+        self.faults.retain(|slot| !matches!(slot, FaultSlot::Partition(id, _) if !is_local(id)));
+    }
+
+    fn unreadable(&self) -> MutexGuard<'_, BTreeMap<TopicIdPartition, String>> {
+        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,176 @@
+//! Extracts the level, program name and timestamp from a line of a log file.
+//!
+//! Recognizes syslog priorities, ISO 8601 timestamps, level words such as `ERROR:`, and JSON.
+//! Fields that are not found are `None`, and the text is always kept.
+
+use std::borrow::Cow;
+
+use serde_json::Value;
+
+use crate::log_normalization::Event;
+use crate::log_level::{Level, LevelScale};
+use crate::timestamps;
+
+/// The fields of a log line, borrowed from the line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Line<'a> {
+    /// The log level, and the word from which it was inferred.
+    pub level: Option<(Level, &'a str)>,
+    /// The name of the program that wrote the log line, if the line contains it.
+    pub program: Option<&'a str>,
+    /// Nanoseconds since the epoch, if the line starts with a full date and time.
+    pub time_ns: Option<i64>,
+    /// The text of the log line that follows its leading timestamp.
+    pub message: &'a str,
+}
+
+/// How many words at the start of a log line are searched for a log level.
+const LEVEL_WORDS_MAX: usize = 12;
+
+impl<'a> Line<'a> {
+    /// Parses a log line.
+    pub fn read(line: &'a str) -> Self {
+        let (priority, rest) = syslog_priority(line);
+        let (time_ns, message) = leading_time(rest);
+        let level = priority.or_else(|| {
+            let mut words = words(message).take(LEVEL_WORDS_MAX);
+            words.find_map(|word| Some((Level::of_word(word)?, word)))
+        });
+        Self { level, program: program(message), time_ns, message }
+    }
+}
+
+impl Event {
+    /// Converts a log line to a normalized event. If the line is a JSON object, the event is built
+    /// from its fields.
+    pub fn of_line(text: &str, now_ns: i64) -> Self {
+        Self::of_line_scaled(text, now_ns, LevelScale::Auto)
+    }
+
+    /// Like [`Self::of_line`], but interprets numeric log levels in a JSON line according to
+    /// `scale`.
+    pub fn of_line_scaled(text: &str, now_ns: i64, scale: LevelScale) -> Self {
+        let text = &*without_colours(text);
+        if text.starts_with('{')
+            && let Ok(value @ Value::Object(_)) = serde_json::from_str(text)
+        {
+            return Self::of_json_scaled(value, now_ns, scale);
+        }
+        let line = Line::read(text);
+        Self {
+            ts_ns: line.time_ns.unwrap_or(now_ns),
+            level: line.level.map_or_else(String::new, |(level, _)| level.name().to_owned()),
+            service: line.program.unwrap_or_default().to_owned(),
+            msg: line.message.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Removes a terminal's colour codes, such as `ESC[31m`.
+fn without_colours(text: &str) -> Cow<'_, str> {
+    if !text.contains('\x1b') {
+        return Cow::Borrowed(text);
+    }
+    let mut parts = text.split('\x1b');
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    let is_parameter = |c: char| c.is_ascii_digit() || c == ';' || c == ':';
+    for part in parts {
+        // `grep` and GCC follow a colour with `ESC[K`, and `tput sgr0` also sends `ESC(B`.
+        let rest = match part.strip_prefix('[') {
+            Some(code) => code.trim_start_matches(is_parameter).strip_prefix(['m', 'K']),
+            None => part.strip_prefix("(B"),
+        };
+        match rest {
+            Some(rest) => plain.push_str(rest),
+            None => plain.extend(["\x1b", part]),
+        }
+    }
+    Cow::Owned(plain)
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty())
+}
+
+/// Parses a leading syslog priority such as `<34>`, which is facility × 8 + severity (RFC 5424
+/// §6.2.1). Returns its log level, if there is one, and the remaining text.
+fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
+    let Some((number, rest)) = line.strip_prefix('<').and_then(|text| text.split_once('>')) else {
+        return (None, line);
+    };
+    let Ok(priority) = number.parse::<u8>() else { return (None, line) };
+    let level = match priority % 8 {
+        0..=2 => Level::Fatal,
+        3 => Level::Error,
+        4 => Level::Warn,
+        5 | 6 => Level::Info,
+        _ => Level::Debug,
+    };
+    (Some((level, number)), rest)
+}
+
+/// Parses a date and time at the start of a log line, which may be in brackets. Returns it in
+/// nanoseconds since the epoch, if there is one, and the remaining text.
+fn leading_time(text: &str) -> (Option<i64>, &str) {
+    match timestamps::leading(text.trim_start_matches(['[', ' '])) {
+        Some((time, rest)) => (Some(time), rest.trim_start_matches([']', ' ', ':'])),
+        None => (None, text),
+    }
+}
+
+/// Extracts the program name from `host program[pid]: text` or `program: text`.
+pub(crate) fn program(text: &str) -> Option<&str> {
+    let head = text.split(": ").next().filter(|head| head.len() < text.len())?;
+    let name = head.split_whitespace().last()?;
+    let name = name.split('[').next().unwrap_or(name);
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./@".contains(c);
+    let fits = !name.is_empty() && name.len() <= 64 && name.chars().all(plain);
+    (fits && Level::of_word(name).is_none()).then_some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The time 2025-06-24T12:00:00Z in nanoseconds since the epoch.
+    const NOON: Option<i64> = Some(1_750_766_400_000_000_000);
+
+    #[test]
+    fn the_usual_shapes_are_read() {
+        let check = |line: &str, level: Option<Level>, program, time_ns| {
+            let read = Line::read(line);
+            let found = (read.level.map(|(level, _)| level), read.program, read.time_ns);
+            assert_eq!(found, (level, program, time_ns), "{line}");
+        };
+        check("2025-06-24 12:00:00 status installed libc", None, None, NOON);
+        let later = NOON.map(|time| time + 250_000_000);
+        check("2025-06-24T12:00:00.250Z ERROR disk gone", Some(Level::Error), None, later);
+        let failed = "2025-06-24T14:00:00+02:00 web sshd[33]: Failed password";
+        check(failed, Some(Level::Error), Some("sshd"), NOON);
+        let later = NOON.map(|time| time + 7_000_000);
+        check("[2025-06-24 12:00:00,007] WARN [Log] slow", Some(Level::Warn), None, later);
+        let missing = "<11>Jun 24 12:00:00 web cron[9]: job missing";
+        check(missing, Some(Level::Error), Some("cron"), None);
+        check("<15>verbose words", Some(Level::Debug), None, None);
+        check("kernel: panic - not syncing", Some(Level::Fatal), Some("kernel"), None);
+        check("DEBUG state=3", Some(Level::Debug), None, None);
+        for odd in ["plain text", "<", "<999>x", "2025-99-99 99:99:99", "é: ü", "[[[[", ""] {
+            check(odd, None, None, None);
+        }
+    }
+
+    #[test]
+    fn lines_become_events_and_keep_their_text() {
+        let event = Event::of_line("2025-06-24 12:00:00 web sshd[33]: Failed password", 5);
+        assert_eq!((Some(event.ts_ns), &*event.level, &*event.service), (NOON, "error", "sshd"));
+        assert_eq!(event.msg, "web sshd[33]: Failed password");
+        let event = Event::of_line(r#"{"level":"WARN","msg":"slow","n":1}"#, 5);
+        assert_eq!((&*event.level, &*event.msg, event.ts_ns), ("WARN", "slow", 5));
+        let event = Event::of_line("\x1b[2m2025-06-24T12:00:00Z\x1b[0m \x1b[1;31mERROR\x1b[m x", 5);
+        assert_eq!((Some(event.ts_ns), &*event.level, &*event.msg), (NOON, "error", "ERROR x"));
+        let event = Event::of_line("\x1b(B\x1b[m\x1b[38:5:9m\x1b[KERROR x\x1b", 5);
+        assert_eq!((&*event.level, &*event.msg), ("error", "ERROR x\x1b"));
+        assert_eq!(Event::of_line("{half", 5).msg, "{half");
+    }
+}

@@ -1,0 +1,231 @@
+//! Creates, lists, describes, grows and deletes topics.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
+use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition};
+use serde::Serialize;
+
+use super::tiering::{self, TieredPartition};
+use crate::shared_arguments::{meant, topic_name};
+use crate::command_error::Failure;
+use crate::shared_reports::{Done, Partial};
+use crate::kafka_error_messages::kafka_message;
+use crate::text_formatting::plural;
+
+/// The config source of a topic-level override in `DescribeConfigs`.
+const TOPIC_OVERRIDE: i8 = 1;
+
+/// Validates topic names.
+pub fn names(names: &[String]) -> Result<Vec<TopicName>, Failure> {
+    names.iter().map(|name| topic_name(name)).collect()
+}
+
+/// A request to create topics with the same settings.
+#[derive(Clone, Debug)]
+pub struct CreateRequest {
+    /// The names of the topics to create.
+    pub names: Vec<TopicName>,
+    /// The number of partitions of each topic. `None` uses the broker's `num.partitions`.
+    pub partitions: Option<i32>,
+    /// The replication factor of each topic. `None` uses the broker's `default.replication.factor`.
+    pub replicas: Option<i16>,
+    /// Topic configs as `KEY=VALUE`.
+    pub configs: Vec<String>,
+    /// Whether to skip topics that already exist.
+    pub if_not_exists: bool,
+}
+
+/// A topic that was created.
+#[derive(Clone, Debug, Serialize)]
+pub struct CreatedTopic {
+    /// The name of the created topic.
+    pub topic: String,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The replication factor.
+    pub replicas: i16,
+    result: &'static str,
+}
+
+/// Creates topics. One topic's failure does not affect the others.
+pub async fn create(
+    admin: &Admin,
+    request: &CreateRequest,
+) -> Result<Partial<Vec<CreatedTopic>>, Failure> {
+    let mut configs = BTreeMap::new();
+    for pair in &request.configs {
+        let (key, value) = pair
+            .split_once('=')
+            .ok_or_else(|| Failure::usage(format!("`{pair}` is not KEY=VALUE")))?;
+        configs.insert(key.trim().to_owned(), value.trim().to_owned());
+    }
+    let topic = |name: &TopicName| {
+        let mut topic = NewTopic::new(name.clone());
+        topic.partitions = request.partitions;
+        topic.replication_factor = request.replicas;
+        topic.configs.clone_from(&configs);
+        topic
+    };
+    let topics: Vec<NewTopic> = request.names.iter().map(topic).collect();
+    let (mut report, mut outcome) = (Vec::new(), Ok(()));
+    for (name, result) in admin.create_topics(&topics, false).await? {
+        match result {
+            Ok(created) => report.push(CreatedTopic {
+                topic: name.to_string(),
+                partitions: created.partitions,
+                replicas: created.replication_factor,
+                result: "created",
+            }),
+            Err(error)
+                if request.if_not_exists && error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
+            Err(error) if error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                let failure = Failure::failed(kafka_message(&error));
+                outcome = Err(failure.with_hint(grant_hint("create", &name)));
+            }
+            Err(error) => {
+                let pairs = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+                let hint = meant(ConfigResourceType::Topic, pairs)
+                    .filter(|_| error.code == ErrorCode::INVALID_CONFIG)
+                    .or_else(|| error.advice().map(str::to_owned));
+                outcome = Err(Failure::Failed { message: kafka_message(&error), hint });
+            }
+        }
+    }
+    Ok(Partial { report, outcome })
+}
+
+/// A topic in a listing.
+#[derive(Clone, Debug, Serialize)]
+pub struct TopicSummary {
+    /// The topic's name.
+    pub topic: String,
+    partitions: usize,
+    internal: bool,
+    id: String,
+}
+
+/// Lists the topics that the user may describe.
+pub async fn list(admin: &Admin, include_internal: bool) -> Result<Vec<TopicSummary>, Failure> {
+    let topics = admin.list_topics(include_internal).await?.into_iter().map(|topic| TopicSummary {
+        topic: topic.name.to_string(),
+        partitions: topic.partitions,
+        internal: topic.is_internal,
+        id: topic.id.to_string(),
+    });
+    Ok(topics.collect())
+}
+
+/// A partition's leader, replicas and offsets.
+#[derive(Clone, Debug, Serialize)]
+pub struct PartitionInfo {
+    /// The topic name.
+    pub topic: String,
+    /// The partition number.
+    pub partition: i32,
+    leader: Option<i32>,
+    epoch: i32,
+    replicas: Vec<i32>,
+    isr: Vec<i32>,
+    /// The partition's log start offset. `None` if its leader is unavailable.
+    start: Option<i64>,
+    end: Option<i64>,
+    /// The local and remote size, if the topic is tiered.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tiering: Option<TieredPartition>,
+}
+
+/// Describes all partitions of the topics.
+pub async fn describe(admin: &Admin, topics: &[TopicName]) -> Result<Vec<PartitionInfo>, Failure> {
+    let mut partitions = Vec::new();
+    for (name, result) in admin.describe_topics(topics).await? {
+        let topic = result.map_err(|error| Failure::of_topic(&name, &error))?;
+        let named = topic.partitions.into_iter();
+        partitions.extend(named.map(|it| (TopicPartition::new(name.clone(), it.index), it)));
+    }
+    let all = |spec| partitions.iter().map(|(name, _)| (name.clone(), spec)).collect();
+    let level = IsolationLevel::ReadUncommitted;
+    let starts = admin.list_offsets(&all(OffsetSpec::Earliest), level).await?;
+    let ends = admin.list_offsets(&all(OffsetSpec::Latest), level).await?;
+    let leaders: Vec<_> = partitions.iter().map(|(name, it)| (name.clone(), it.leader)).collect();
+    let mut tiered = tiering::describe(admin, &leaders).await;
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.get()).collect();
+    let described = partitions.iter().map(|(name, partition)| {
+        let [start, end] =
+            [&starts, &ends].map(|listed| Some(listed.get(name)?.as_ref().ok()?.offset.get()));
+        PartitionInfo {
+            topic: name.topic.to_string(),
+            partition: partition.index.get(),
+            leader: partition.leader.map(BrokerId::get),
+            epoch: partition.leader_epoch.get(),
+            replicas: ids(&partition.replicas),
+            isr: ids(&partition.isr),
+            start,
+            end,
+            tiering: tiered.remove(name),
+        }
+    });
+    Ok(described.collect())
+}
+
+/// A topic's config overrides. The value of a sensitive config is `None`.
+pub async fn overrides(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<BTreeMap<String, Option<String>>, Failure> {
+    let resource = ConfigResource::new(ConfigResourceType::Topic, topic.as_str());
+    let mut overrides = BTreeMap::new();
+    for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
+        let entries = entries.map_err(|error| Failure::of_topic(topic, &error))?.into_iter();
+        let own = entries.filter(|entry| entry.source == TOPIC_OVERRIDE);
+        overrides.extend(own.map(|entry| (entry.name, entry.value)));
+    }
+    Ok(overrides)
+}
+
+/// Increases a topic's partition count to `partitions`.
+pub async fn grow(admin: &Admin, topic: &TopicName, partitions: i32) -> Result<Done, Failure> {
+    let result = admin.create_partitions(topic, partitions, None, false).await?;
+    result.map_err(|error| Failure::of_topic(topic, &error))?;
+    Ok(Done::new(format!("topic {topic} has {}", plural(partitions, "partition"))))
+}
+
+/// A topic that was deleted.
+#[derive(Clone, Debug, Serialize)]
+pub struct DeletedTopic {
+    /// The name of the deleted topic.
+    pub topic: String,
+    result: &'static str,
+}
+
+impl DeletedTopic {
+    pub(super) fn of(name: &TopicName) -> Self {
+        Self { topic: name.to_string(), result: "deleted" }
+    }
+}
+
+/// Deletes topics with all their records. With `if_exists`, unknown topics are skipped.
+pub async fn delete(
+    admin: &Admin,
+    topics: &[TopicName],
+    if_exists: bool,
+) -> Result<Partial<Vec<DeletedTopic>>, Failure> {
+    let (mut report, mut outcome) = (Vec::new(), Ok(()));
+    for (name, result) in admin.delete_topics(topics).await? {
+        match result {
+            Ok(()) => report.push(DeletedTopic::of(&name)),
+            Err(error) if if_exists && error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {}
+            Err(error) if error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                let failure = Failure::of_topic(&name, &error);
+                outcome = Err(failure.with_hint(grant_hint("delete", &name)));
+            }
+            Err(error) => outcome = Err(Failure::of_topic(&name, &error)),
+        }
+    }
+    Ok(Partial { report, outcome })
+}
+
+/// The hint for a user who lacks the permission for `operation` on `topic`.
+fn grant_hint(operation: &str, topic: &TopicName) -> String {
+    format!("grant the user the `{operation}` permission on topic {topic}: see `keld acl --help`")
+}
