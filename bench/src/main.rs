@@ -4,7 +4,6 @@
 //! subcommands as child processes. The `scenario` module explains how the parts fit together.
 
 mod ack_timeline;
-mod topic_admin;
 mod cluster;
 mod console_page_load;
 mod cpu_profile;
@@ -33,6 +32,7 @@ mod streams_app;
 mod summary;
 mod system_under_test;
 mod testbed;
+mod topic_admin;
 mod warm_up;
 
 use std::net::SocketAddr;

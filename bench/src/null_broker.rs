@@ -458,8 +458,8 @@ fn topics_changed(
 #[cfg(test)]
 mod tests {
     use super::serve;
-    use crate::topic_admin::Admin;
     use crate::server_process::{now, pause};
+    use crate::topic_admin::Admin;
     use clap::Parser as _;
     use keld_env::os::free_port;
     use std::net::{Ipv4Addr, SocketAddr};

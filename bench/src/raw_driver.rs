@@ -17,9 +17,9 @@ mod requests;
 mod responses;
 mod schema_lookups;
 mod tiering;
+mod time_until_writable;
 mod tls;
 mod workloads;
-mod time_until_writable;
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -8,9 +8,9 @@
 //! Invalid runs are used, and marked, only if a subject has no valid one.
 
 mod case_result;
+mod cpu_profiles;
 mod non_scenario_tables;
 mod plot;
-mod cpu_profiles;
 mod readme_tables;
 mod table;
 
@@ -92,8 +92,9 @@ fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(Strin
     blocks.extend(
         (!tools.is_empty()).then(|| ("tools".to_owned(), non_scenario_tables::tools(&tools))),
     );
-    blocks
-        .extend(json_lines(&directory.join(crate::cpu_profile::FILE))?.iter().map(cpu_profiles::block));
+    blocks.extend(
+        json_lines(&directory.join(crate::cpu_profile::FILE))?.iter().map(cpu_profiles::block),
+    );
     Ok(blocks)
 }
 

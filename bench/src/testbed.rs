@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use crate::topic_admin::Admin;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::metric::Metrics;
@@ -19,6 +18,7 @@ use crate::raw_driver::{NewTopic, Replicas};
 use crate::scenario::Plan;
 use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
+use crate::topic_admin::Admin;
 use crate::warm_up;
 
 /// Timeout for a deleted topic's files to disappear.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::topic_admin::Admin;
 use crate::cluster::Cluster;
 use crate::external_programs::Tools;
 use crate::scenario::Plan;
 use crate::server_process::now;
 use crate::system_under_test::Program;
 use crate::testbed::run_client;
+use crate::topic_admin::Admin;
 
 /// How long Kafka is warmed up before measurements, so that its JIT compiler can finish. The other
 /// server programs have no JIT.

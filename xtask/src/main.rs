@@ -12,9 +12,9 @@ mod imports;
 mod layers;
 mod licenses;
 mod lint;
+mod message_schema_format;
 mod package;
 mod scenarios;
-mod message_schema_format;
 #[path = "../../crates/testing/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use keld_env::os::free_port;
 
-use crate::topic_admin::Admin;
 use crate::console_page_load::BrowserSession;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server_process::{Server, pause};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
+use crate::topic_admin::Admin;
 
 /// The web console scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "console", title: "Web console", cases };

@@ -17,7 +17,6 @@ use serde_json::Value;
 
 use self::database::Database;
 use super::support::{left, put};
-use crate::topic_admin::Admin;
 use crate::footprint_broker_process::complete;
 use crate::http::{Connection, post};
 use crate::metric::Metrics;
@@ -27,6 +26,7 @@ use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::{Testbed, derive, describe};
+use crate::topic_admin::Admin;
 
 /// The benchmark scenario for pipes, Keld's built-in connectors.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "events", title: "Connectors", cases };

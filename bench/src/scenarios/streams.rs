@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::topic_admin::Admin;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::streams_app::{PARTITIONS, Task, WORDS};
 use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
+use crate::topic_admin::Admin;
 
 /// The benchmark scenario that compares stream processing with `keld-streams` and Kafka Streams.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "streams", title: "Stream processing", cases };

@@ -9,8 +9,8 @@ mod consumers;
 mod event;
 mod event_counts;
 mod input_logs;
-mod producers;
 mod live_view;
+mod producers;
 mod shop;
 mod terminal_redraw;
 
@@ -32,12 +32,12 @@ use consumers::{Group, reread};
 use event::Criticality;
 use event_counts::EventCounts;
 use input_logs::Source;
-use producers::{Line, Publisher};
 use live_view::{Report, Screen};
+use producers::{Line, Publisher};
 
+use crate::command_output::print_status;
 use crate::embedded_node::LocalNode;
 use crate::logging::{self, Captured};
-use crate::command_output::print_status;
 use crate::start;
 
 /// Partitions per topic: enough for both consumers to get a part of each topic.

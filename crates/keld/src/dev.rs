@@ -9,10 +9,10 @@ use keld_cli::StopSignals;
 use keld_env::Env;
 use keld_env::os::free_port;
 
+use crate::command_output::print_status;
 use crate::embedded_node::{LocalNode, data_directory};
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
 use crate::node_services::{self, Roles};
-use crate::command_output::print_status;
 use crate::{logging, start};
 
 /// The broker options that `keld dev --tiered-storage` sets to make segments upload quickly. With

@@ -17,8 +17,8 @@ use keld_config::{NodeConfig, Properties};
 use keld_env::os::free_port;
 use keld_env::{Address, Env, Monotonic};
 
-use crate::embedded_node::{NodePorts, properties};
 use crate::command_output::print_status;
+use crate::embedded_node::{NodePorts, properties};
 use crate::storage::format_for;
 
 /// The maximum size of a local cluster. More nodes on one machine would not demonstrate anything

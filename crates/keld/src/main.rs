@@ -2,6 +2,7 @@
 
 mod audit;
 mod balancer;
+mod command_output;
 mod command_tree;
 mod completions;
 mod console;
@@ -18,7 +19,6 @@ mod logging;
 mod man_pages;
 mod node_services;
 mod otlp;
-mod command_output;
 mod pipe_authorizer;
 mod pipes;
 mod process_metrics;

@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::{CommandFactory as _, Parser};
 use keld_cli::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 
-use crate::{daemon, command_output, start, storage};
+use crate::{command_output, daemon, start, storage};
 
 /// Writes a man page for each command and each of Kafka's scripts.
 #[derive(Debug, Parser)]
@@ -39,7 +39,11 @@ pub(crate) fn run(words: &[String], whole: &clap::Command) -> anyhow::Result<Exi
         let path = directory.join(format!("{}.1", page.name));
         fs::write(&path, &page.text).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    command_output::print_result(format_args!("wrote {} pages to {}\n", pages.len(), directory.display()))?;
+    command_output::print_result(format_args!(
+        "wrote {} pages to {}\n",
+        pages.len(),
+        directory.display()
+    ))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 use super::super::support::{BATCH, BackgroundClient};
-use crate::topic_admin::Admin;
 use crate::console_page_load::BrowserSession;
 use crate::metric::Metrics;
 use crate::server_process::{Server, now};
 use crate::testbed::{Testbed, run_client};
+use crate::topic_admin::Admin;
 
 const SEARCHED: &str = "searched";
 const WRITTEN: &str = "written";

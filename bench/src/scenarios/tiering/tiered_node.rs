@@ -10,7 +10,6 @@ use tempfile::TempDir;
 
 use super::aiven_plugin::aiven_options;
 use super::mock_s3::MockS3;
-use crate::topic_admin::Admin;
 use crate::external_programs::Tools;
 use crate::metric::Metrics;
 use crate::raw_driver::Client;
@@ -18,6 +17,7 @@ use crate::scenarios::support::{BATCH, segments};
 use crate::server_process::{Server, now, pause};
 use crate::system_under_test::{Program, Subject};
 use crate::testbed::run_client;
+use crate::topic_admin::Admin;
 
 /// The topic configs that enable tiered storage and keep only the active segment on the local disk.
 pub(super) const TIERED: [(&str, &str); 2] =

@@ -6,8 +6,8 @@
 //! below a collected offset belongs to a reported commit, unless a coordinator moved, restarted or
 //! lost track of a marker.
 
-use crate::stored_id::{Id, PartitionKey};
 use crate::offset_checkpoint::{Commit, GroupOffsets, Mark, PartitionMarks};
+use crate::stored_id::{Id, PartitionKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

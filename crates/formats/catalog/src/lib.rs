@@ -8,26 +8,26 @@
 mod checkpoint_builder;
 mod checksummed_json;
 mod compacted_topic_backup;
-mod stored_id;
-pub mod object_keys;
 mod metadata_snapshot;
+pub mod object_keys;
 mod offset_checkpoint;
-mod restore_plan;
 mod query;
 mod restore_end_offsets;
+mod restore_plan;
 mod segment_selection;
+mod stored_id;
 
 pub use checkpoint_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
 pub use checksummed_json::{DecodeError, decode, encode};
 pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations};
-pub use stored_id::{Id, PartitionKey};
 pub use metadata_snapshot::{
     AclEntry, Configs, DeletedTopic, Metadata, Quota, Settings, Storage, TopicEntry,
 };
 pub use offset_checkpoint::{
     Commit, CommittedOffset, GroupOffsets, Mark, PartitionMark, PartitionMarks,
 };
-pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
 pub use query::{AdoptionState, AdoptionStatus, CatalogQuery, CatalogResponse, Problem};
 pub use restore_end_offsets::{Cut, Limit, cut};
+pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
 pub use segment_selection::{StoredSegment, gaps, segment_chain};
+pub use stored_id::{Id, PartitionKey};

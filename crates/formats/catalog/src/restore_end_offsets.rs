@@ -10,8 +10,8 @@
 //! one large transaction, which spans the offsets between the surrounding marks that list all
 //! commits.
 
-use crate::stored_id::PartitionKey;
 use crate::offset_checkpoint::{CommittedOffset, GroupOffsets, Mark};
+use crate::stored_id::PartitionKey;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The bounds for restoring one partition from the object store, before its end offset is lowered

@@ -1,9 +1,9 @@
 //! The plan of a restore. A broker computes it from the catalog in the object store, and `keld
 //! restore` applies it.
 
-use crate::stored_id::Id;
 use crate::metadata_snapshot::{AclEntry, Configs, Settings, Storage};
 use crate::offset_checkpoint::GroupOffsets;
+use crate::stored_id::Id;
 use serde::{Deserialize, Serialize};
 
 /// A request to plan a restore: the topics, the point in time and other options.

@@ -7,9 +7,9 @@
 
 mod consumer_lag;
 mod deleted_topics;
+mod describe_configs_query;
 mod metric_history;
 pub mod otlp;
-mod describe_configs_query;
 mod query_response;
 mod slow_requests;
 mod tiering;
@@ -22,8 +22,8 @@ pub use deleted_topics::{
     DELETED_TOPICS_QUERY, DeletedPartition, DeletedTopic, DeletedTopicSummary, DeletedTopics,
     GraceStatus, KeptOffset, KeptReplica,
 };
-pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
 pub use describe_configs_query::{DiagnosticsQuery, Subject};
+pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
 pub use query_response::{
     ClientProfile, DiagnosticsResponse, DiskProfile, LatencyMillis, PartitionProfile, Profile,
     QuotaProfile, SlowRequest, TopicSize,

@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::consumer_lag::{LagReport, UnreadRecords};
-use crate::metric_history::MetricSeries;
 use crate::describe_configs_query::DiagnosticsQuery;
+use crate::metric_history::MetricSeries;
 use crate::slow_requests::{LONG_POLL_SLOW_MIN, Request};
 use crate::tiering::TieringStatus;
 

@@ -5,6 +5,7 @@
 //! reads the broker's reports.
 
 mod broker_status_report;
+mod describe_configs_query;
 mod failback_check;
 mod leader_confirmation;
 mod log_checksums;
@@ -13,7 +14,6 @@ mod mirror_leader_epochs;
 mod mirror_options;
 mod name_filter;
 mod promotion;
-mod describe_configs_query;
 mod remote_segment_origins;
 mod status;
 mod topic_sync_plan;
@@ -21,6 +21,7 @@ mod topic_sync_plan;
 pub use broker_status_report::{
     GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, status_option,
 };
+pub use describe_configs_query::{LinkQuery, LinkResponse};
 pub use failback_check::{History, history_option};
 pub use leader_confirmation::{
     BrokerView, PartitionView, SourceLeader, SourceViews, TopicView, Unconfirmed,
@@ -34,7 +35,6 @@ pub use mirror_options::{
 };
 pub use name_filter::NameFilter;
 pub use promotion::{Blocker, Promotion};
-pub use describe_configs_query::{LinkQuery, LinkResponse};
 pub use remote_segment_origins::{Origin, Origins, REMOTE_ORIGIN, RESTORE_LINK};
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
 pub use topic_sync_plan::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

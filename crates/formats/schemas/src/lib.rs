@@ -6,9 +6,9 @@
 
 pub mod avro;
 mod compatibility;
+mod confluent_payload;
 pub mod json;
 pub mod json_schema;
-mod confluent_payload;
 pub mod protobuf;
 mod tags;
 

@@ -7,9 +7,9 @@ mod codec;
 mod error;
 mod manifest;
 mod metadata_record;
+mod metadata_state;
 mod segment;
 mod segment_index;
-mod metadata_state;
 mod store_ownership_marker;
 mod upload_and_retention;
 
@@ -19,9 +19,9 @@ pub use metadata_record::{
     METADATA_TOPIC, MetadataRecord, PartitionDeleteState, SegmentUpdate, adoption_records,
     metadata_partition,
 };
+pub use metadata_state::{MetadataState, PartitionEntry};
 pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, parse_directory};
 pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};
-pub use metadata_state::{MetadataState, PartitionEntry};
 pub use store_ownership_marker::{ClusterMarker, MARKER_KEY};
 pub use upload_and_retention::{LocalSegment, Planner, Policy, Replica, Usage};
 

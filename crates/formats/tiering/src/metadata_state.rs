@@ -15,7 +15,9 @@ use keld_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 use crate::codec::{Reader, crc32c, put_varint};
 use crate::error::{FormatError, malformed};
-use crate::metadata_record::{MetadataRecord, put_partition, put_segment, read_partition, read_segment};
+use crate::metadata_record::{
+    MetadataRecord, put_partition, put_segment, read_partition, read_segment,
+};
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 use crate::segment_index::SegmentIndex;
 

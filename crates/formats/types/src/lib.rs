@@ -7,6 +7,7 @@
 mod acks;
 mod backoff;
 pub mod base64;
+mod did_you_mean;
 mod epoch;
 mod error_code;
 mod ids;
@@ -15,12 +16,12 @@ mod isolation;
 mod newtype;
 mod offset;
 mod principal;
-mod did_you_mean;
 mod topic;
 mod uuid;
 
 pub use acks::RequiredAcks;
 pub use backoff::Backoff;
+pub use did_you_mean::nearest;
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, Generation, LeaderEpoch, PartitionEpoch, ProducerEpoch,
 };
@@ -30,7 +31,6 @@ pub use injected_bug::InjectedBug;
 pub use isolation::IsolationLevel;
 pub use offset::Offset;
 pub use principal::{AuthMethod, Principal};
-pub use did_you_mean::nearest;
 pub use topic::{
     InvalidTopicName, PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPartition,
 };

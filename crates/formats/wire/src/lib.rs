@@ -21,7 +21,7 @@ mod fetch_filter;
 mod fixed_width;
 mod frame;
 mod header;
-mod txn_marker_offset;
+mod json_decoding;
 mod message;
 pub mod messages;
 pub mod metadata_records;
@@ -31,12 +31,12 @@ mod rebalance_pending_member;
 mod records;
 mod request;
 mod response;
-mod json_decoding;
 pub mod shapes;
 pub mod storage_records;
 mod str;
-mod unknown_tagged_fields;
+mod txn_marker_offset;
 mod unhealthy_replicas;
+mod unknown_tagged_fields;
 mod version;
 
 pub use api_key::ApiKey;
@@ -51,12 +51,12 @@ pub use frame::{
     parse_response,
 };
 pub use header::RequestPreamble;
+pub use json_decoding::{FieldShape, Kind, Shape, bytes_of_base64};
 pub use message::{Decode, Encode, Message, Rpc, decode_message, encode_message};
 pub use messages::{RequestHeader, ResponseHeader};
 pub use records::{Records, RecordsPart};
 pub use request::Request;
 pub use response::Response;
-pub use json_decoding::{FieldShape, Kind, Shape, bytes_of_base64};
 pub use str::Str;
 pub use unknown_tagged_fields::TaggedFields;
 pub use version::VersionRange;

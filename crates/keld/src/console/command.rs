@@ -12,12 +12,12 @@ use keld_console::{
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_http::Site;
-use keld_ops::shared_arguments::{DEFAULT_BOOTSTRAP, properties};
 use keld_ops::command_error::Failure;
 use keld_ops::librdkafka_properties;
+use keld_ops::shared_arguments::{DEFAULT_BOOTSTRAP, properties};
 
-use crate::logging;
 use crate::command_output::print_status;
+use crate::logging;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -26,8 +26,8 @@ use self::visitor_simulator::{Event, Site};
 use super::producers::producers;
 use super::terminal_redraw::Painter;
 use super::{PARTITIONS, STALL_TIMEOUT, connect, create_topics};
-use crate::embedded_node::LocalNode;
 use crate::command_output::print_status;
+use crate::embedded_node::LocalNode;
 
 /// The topics of the web shop demo, from most to least critical.
 pub(super) const TOPICS: [&str; 3] = ["shop.orders", "shop.searches", "shop.clicks"];

@@ -3,6 +3,7 @@
 mod apply_command;
 mod backup_restore;
 mod cli_doc_examples;
+mod cli_doc_tasks;
 mod container;
 mod demo;
 mod drop_in_replacement;
@@ -17,7 +18,6 @@ mod no_side_effects;
 mod operations_docs;
 mod record_search;
 mod redrive;
-mod cli_doc_tasks;
 mod topics;
 mod user_errors;
 

@@ -26,7 +26,9 @@ mod tests;
 
 pub use controller_client::{AUDIT_REPLICAS, AUDIT_TOPIC};
 pub use data_plane::replicas::logs::LogsError;
-pub use data_plane::schema_validation_settings::{ExpectedSchema, SchemaError, SchemaProvider, Validator};
+pub use data_plane::schema_validation_settings::{
+    ExpectedSchema, SchemaError, SchemaProvider, Validator,
+};
 pub use keld_quorum::QuorumError;
 pub use node::{Node, StartError};
 pub use observability::metrics::MetricsFormat;

@@ -11,14 +11,14 @@ mod confirm_end_offsets;
 mod divergence_check;
 mod fetcher;
 mod link;
-mod log_checksums;
 mod local_replica_reads;
+mod log_checksums;
 mod main_task;
 mod mirror_topic_configs;
 mod offset_sync;
 mod partition_fetch_state;
-mod status_report;
 mod source_cluster_requests;
+mod status_report;
 mod topic_sync;
 
 pub(crate) use status_report::{FailoverStats, MirrorStats};

@@ -1,8 +1,8 @@
 //! A running node: its startup and shutdown.
 
 pub(crate) mod maintenance;
-mod observability_hooks;
 mod metadata_publisher;
+mod observability_hooks;
 mod undelete;
 mod wiring;
 

@@ -6,14 +6,14 @@
 //! partition and group offsets. Each leader copies its compacted partitions to the bucket, and
 //! fills the partitions of restored and undeleted topics. Any broker plans a restore on request.
 
+mod background_queries;
+mod broker_handles;
 mod catalog_selection;
 mod cluster_description;
 mod compacted_log_copier;
-mod background_queries;
 mod object_io;
 mod offset_reports;
 mod partition_restore;
-mod broker_handles;
 mod planner;
 mod restorable_offsets;
 mod restore_tasks;
@@ -22,8 +22,8 @@ mod writer;
 
 pub(crate) use broker_handles::CatalogParts;
 
-use compacted_log_copier::Copier;
 use background_queries::{Jobs, Progress};
+use compacted_log_copier::Copier;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use restore_tasks::Adoptions;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The controller's configuration and in-memory state.
 
 use crate::api_error::ApiError;
-use crate::periodic_schedule::PeriodicTasks;
 use crate::heartbeat_sessions::BrokerSessions;
+use crate::periodic_schedule::PeriodicTasks;
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_types::{BrokerId, ClusterId, ErrorCode, TopicName};

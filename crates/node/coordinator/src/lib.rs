@@ -33,7 +33,7 @@ mod transactions;
 pub use assignor::Assignor;
 pub use cluster_metadata::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 pub use config::CoordinatorConfig;
-pub use consumer::NameRegex;
+pub use consumer::{InvalidRegex, NameRegex};
 pub use current_time::Now;
 pub use mirror_offset_origin::OffsetOrigin;
 pub use record::CoordinatorRecord;

@@ -6,10 +6,10 @@
 //! clients never see state that could still be lost.
 
 mod apply_records;
-mod consumer_lag;
-mod consumer_group_requests;
-mod expiry;
 mod classic_and_admin_requests;
+mod consumer_group_requests;
+mod consumer_lag;
+mod expiry;
 mod mirror_offsets;
 mod offsets;
 mod shares;

@@ -6,9 +6,9 @@
 //! `transactions`, `key_map`, `retained`, `block_index`, `group`) decide which records to keep. `job`,
 //! `reader` and `output` do the I/O.
 
+mod batch_retention;
 mod block_index;
 mod error;
-mod batch_retention;
 mod hash;
 mod job;
 mod key_map;
@@ -23,8 +23,8 @@ mod segment_writer;
 mod swap;
 mod transactions;
 
-pub use error::CompactError;
 pub(crate) use batch_retention::LastOfProducer;
+pub use error::CompactError;
 pub use job::Compaction;
 pub use options::{CompactOptions, CompactStats, Step};
 pub(crate) use plan::{CompactionPlan, SourceSegment};

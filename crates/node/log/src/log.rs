@@ -11,16 +11,16 @@
 //! designed to run outside it.
 
 mod append;
+mod boundary_producer_snapshot;
+mod checkpoint_files;
 mod compact;
-mod segment_export;
 mod flush;
 mod journaling;
 mod load;
-mod offset_lookup;
 mod maintenance_deadlines;
 mod manifest_entry;
-mod checkpoint_files;
 mod missing_segments;
+mod offset_lookup;
 mod preallocate;
 mod producer_replay;
 mod promote_future_replica;
@@ -28,7 +28,7 @@ mod read;
 mod recovery;
 mod retention;
 mod roll;
-mod boundary_producer_snapshot;
+mod segment_export;
 mod tiering;
 mod timestamps;
 mod truncate;
@@ -37,7 +37,6 @@ mod unsynced_writes;
 
 pub use append::{AppendInfo, LeaderAppend};
 pub use compact::Compactable;
-pub use segment_export::{ExportedSegment, SegmentExport};
 pub use flush::{FlushJob, FlushOutcome, JournaledFlush};
 pub(crate) use load::LogSetup;
 pub use load::Shutdown;
@@ -45,6 +44,7 @@ use manifest_entry::LoadOrigin;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
 use retention::PendingDeletions;
 pub use retention::SegmentRemoval;
+pub use segment_export::{ExportedSegment, SegmentExport};
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
 pub use truncated_segments::ExpectedFiles;

@@ -9,12 +9,12 @@
 //! requests are Produce requests. This gives the ordering of Kafka's channel muting without costing
 //! pipelining producers a round trip.
 
+use crate::client_identity::Session;
 use crate::handler::{HandlerResponse, LATE, Outcome, RequestHandler};
 use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
 use crate::memory_pool::{Account, EVICTION_GRACE, FREE_BYTES};
 use crate::send_queue::SendQueue;
-use crate::client_identity::Session;
 use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
 use crate::worker_affinity::WorkerAffinity;

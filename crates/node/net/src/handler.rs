@@ -1,7 +1,7 @@
 //! The interface between the network layer and the request handler.
 
-use crate::frame::Frame;
 use crate::client_identity::Session;
+use crate::frame::Frame;
 use bytes::Bytes;
 use keld_env::BoxFuture;
 use std::net::IpAddr;

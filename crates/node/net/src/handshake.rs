@@ -1,8 +1,8 @@
 //! The per-listener hook that runs TLS and SASL handshakes before a connection is served.
 
+use crate::client_identity::Session;
 use crate::handler::RequestHandler;
 use crate::memory_pool::Account;
-use crate::client_identity::Session;
 use keld_env::{BoxFuture, Stream};
 use keld_transport::ReadBuffer;
 use std::fmt::Debug;

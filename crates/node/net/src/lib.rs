@@ -4,6 +4,7 @@
 //! it, and writes the responses in request order. It inspects only the API key, which determines
 //! whether requests can be pipelined and whether the connection can migrate to another worker.
 
+mod client_identity;
 mod connection;
 mod connection_counts;
 mod connection_rate;
@@ -16,16 +17,15 @@ mod limits;
 mod memory_pool;
 mod send_queue;
 mod server;
-mod client_identity;
 mod shutdown;
 mod stats;
 mod worker_affinity;
 
+pub use client_identity::{ClientSoftware, Session};
 pub use frame::{Frame, Part};
 pub use handler::{HandlerResponse, LATE, Outcome, RequestHandler};
 pub use handshake::{ConnectionHandshake, PendingConnection};
 pub use limits::{Limits, ListenerLimits};
 pub use memory_pool::Account;
 pub use server::{BoundListener, ListenerSpec, Server};
-pub use client_identity::{ClientSoftware, Session};
 pub use stats::ServerStats;

@@ -1,5 +1,6 @@
 //! The server: listeners, accept loops, connection limits and shutdown.
 
+use crate::client_identity::Session;
 use crate::connection::{Connection, ConnectionParts};
 use crate::connection_counts::ConnectionCounts;
 use crate::connection_rate::ConnectionRateLimiter;
@@ -9,7 +10,6 @@ use crate::handshake::{ConnectionHandshake, PendingConnection};
 use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
 use crate::memory_pool::{Account, EVICTION_GRACE, MemoryPool};
-use crate::client_identity::Session;
 use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
 use crate::worker_affinity::GuestCounts;

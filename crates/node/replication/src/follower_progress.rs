@@ -4,9 +4,9 @@
 //! Fetches with a stale broker epoch do not update it.
 
 use crate::delayed_fetch::Waiters;
+use crate::fetch_session_notifier::SessionWatchers;
 use crate::isr::IsrChange;
 use crate::replication_context::{BrokerStatus, ReplicationContext};
-use crate::fetch_session_notifier::SessionWatchers;
 use keld_types::{BrokerEpoch, BrokerId, InjectedBug, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;

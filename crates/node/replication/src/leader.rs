@@ -2,13 +2,13 @@
 
 use crate::delayed_fetch::ObservedState;
 use crate::error::PartitionError;
+use crate::fetch_session_notifier::SessionNotifier;
 use crate::follower_progress::{FollowerFetch, RemoteReplica};
 use crate::isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
 use crate::partition::Partition;
+use crate::partition_state::{CommitSlot, Role, State, take_reached};
 use crate::read::{Blocking, Read, ReadRequest, ServedBy};
 use crate::replication_context::ReplicationContext;
-use crate::fetch_session_notifier::SessionNotifier;
-use crate::partition_state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
 use crate::trim_partial_batch::trim_partial_batch;
 use keld_log::PartitionLog;

@@ -4,8 +4,8 @@
 use crate::delayed_fetch::ObservedState;
 use crate::error::PartitionError;
 use crate::partition::Partition;
-use crate::read::{Read, ReadRequest, offsets_of};
 use crate::partition_state::Role;
+use crate::read::{Read, ReadRequest, offsets_of};
 use crate::throttle::Throttled;
 use keld_types::BrokerId;
 

@@ -8,8 +8,8 @@ use crate::delayed_fetch::ObservedState;
 use crate::error::PartitionError;
 use crate::follower::{FollowerPosition, Truncated};
 use crate::partition::Partition;
-use crate::read::{Offsets, ReadFrom, ServedBy, end_for, offsets_of};
 use crate::partition_state::{Role, State};
+use crate::read::{Offsets, ReadFrom, ServedBy, end_for, offsets_of};
 use keld_log::{
     AbortedTransaction, ExportedSegment, LocalSegment, LogError, PartitionLog, RemoteState,
 };

@@ -5,23 +5,23 @@
 //! generates randomness, opens files or sockets, or starts threads.
 
 mod clock;
-mod page_cache_loader;
 mod disk;
 mod memory_limit;
 mod network;
 pub mod os;
+mod page_cache_loader;
 mod random;
 pub mod sim;
 mod spawn;
 
 pub use clock::{Clock, Monotonic};
-pub use page_cache_loader::ColdReads;
 pub use disk::{
     DIRECT_BLOCK_BYTES, DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
 };
 pub use memory_limit::memory_bytes;
 pub use network::{Address, Datagrams, Listener, Network, Stream, Tuning};
+pub use page_cache_loader::ColdReads;
 pub use random::Random;
 pub use spawn::{BoxFuture, Spawn, Wakeup};
 

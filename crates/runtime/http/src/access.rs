@@ -8,27 +8,27 @@
 //! A service with sessions calls [`Guard::check_browser`] and [`Guard::log_in`] itself, keeps the
 //! [`Identity`], and asks [`Identity::is_current`] on each later request.
 
-mod node_security_interface;
+mod credential_verifier;
 mod credentials;
 mod endpoint;
 mod guard;
 mod identity;
 mod login_throttle;
+mod node_security_interface;
 mod origin;
 mod rejection;
 mod route_table;
 #[cfg(test)]
 mod tests;
-mod credential_verifier;
 
-pub use node_security_interface::{
-    AuthenticationError, AuthenticationMethods, Caller, Decision, SecurityBackend, SecurityEvent,
-    StoredPassword,
-};
 pub use credentials::Credentials;
 pub use endpoint::Endpoint;
 pub use guard::{Guard, HttpSecurity};
 pub use identity::Identity;
 pub use keld_security::acl::{AclOperation, Action, ResourceType};
+pub use node_security_interface::{
+    AuthenticationError, AuthenticationMethods, Caller, Decision, SecurityBackend, SecurityEvent,
+    StoredPassword,
+};
 pub use rejection::Rejection;
 pub use route_table::{Route, Rule, on_cluster, on_topic};

@@ -5,18 +5,18 @@
 
 pub mod access;
 mod body;
+mod connection_info;
 mod dry_run;
 mod listener;
 mod node_routes;
-mod connection_info;
 mod responses;
 mod serve;
 mod url;
 
 pub use body::{BodyError, read_body};
+pub use connection_info::Peer;
 pub use dry_run::{DRY_RUN_UNSUPPORTED, InvalidDryRunFlag, is_dry_run, is_dry_run_flag};
 pub use node_routes::{METRICS_RULE, NODE_ROUTES, NodeRoute};
-pub use connection_info::Peer;
 pub use responses::{OPEN_METRICS_TYPE, readiness};
 pub use serve::{ListenError, Site, serve};
 pub use url::{pairs, unescaped};

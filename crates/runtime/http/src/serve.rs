@@ -1,7 +1,7 @@
 //! Serves routes on the configured HTTP listeners.
 
-use crate::listener::ReservingListener;
 use crate::connection_info::Peer;
+use crate::listener::ReservingListener;
 use axum::http::uri::Scheme;
 use axum::{Extension, Router};
 use keld_config::{HttpConfig, HttpListener};

@@ -17,9 +17,9 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, RetryConfig};
 
-use crate::object_store_crate_adapter::{Adapter, Deadline};
 use crate::error::{StoreError, reason};
 use crate::http_client::StoreHttp;
+use crate::object_store_crate_adapter::{Adapter, Deadline};
 use crate::open_uploads::OpenUploads;
 use crate::store::ObjectStore;
 

@@ -2,12 +2,12 @@
 //!
 //! [`open`] returns an [`ObjectStore`]. `docs/design/object-store.md` lists its guarantees.
 
-mod object_store_crate_adapter;
 mod config;
 mod error;
 mod hedged_reads;
 mod http_client;
 mod metered_store;
+mod object_store_crate_adapter;
 mod open_uploads;
 mod remote_storage_setup;
 mod sigv4_signer;

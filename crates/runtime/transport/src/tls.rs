@@ -13,13 +13,13 @@ mod error;
 mod expiry;
 mod inline_stores;
 mod keystore;
-mod versions_and_ciphers;
 mod record_framing;
 mod reload;
 mod store_files;
 mod stream;
 mod truststore;
 mod verifier;
+mod versions_and_ciphers;
 
 pub use acceptor::TlsAcceptor;
 pub use connector::TlsConnector;

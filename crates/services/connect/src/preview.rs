@@ -34,7 +34,7 @@ pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, Previ
         PipeDirection::Out { from, .. } => {
             let topic = from.first().cloned().unwrap_or_default();
             let values = keld_pipes::json_request_bodies::values(bytes)
-                .map_err(|error| PreviewError::Sample(error.into()))?;
+                .map_err(|error| PreviewError::Sample(error.to_string()))?;
             let now_ms = now_ns.div_euclid(1_000_000);
             Ok(values
                 .into_iter()

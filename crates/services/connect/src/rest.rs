@@ -13,8 +13,8 @@
 
 mod connector_info;
 mod error;
-mod pause_resume_restart;
 mod offsets;
+mod pause_resume_restart;
 mod plugins;
 mod route_table;
 mod secrets;

@@ -25,8 +25,8 @@ use crate::dead_letters::DeadLetter;
 use crate::fair_queue::FairQueue;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::{BATCH_BYTES, RECORD_BYTES_MAX, TopicRole, Topics, is_record_rejection};
-use crate::pipe_owner_acls::OwnerPermissions;
 use crate::pipe_context::PipeContext;
+use crate::pipe_owner_acls::OwnerPermissions;
 use crate::status::StatusReporter;
 
 /// How long a source's write waits for space in the memory budget, and then again for its records

@@ -16,8 +16,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
-use crate::pipe_owner_acls::{OwnerPermissions, PipeAuthorizer};
 use crate::pipe_context::PipeContext;
+use crate::pipe_owner_acls::{OwnerPermissions, PipeAuthorizer};
 use crate::status::{StatusPublisher, StatusReporter};
 use crate::supervisor::supervise;
 use crate::worker_context::WorkerContext;

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use crate::log_normalization::Event;
 use crate::log_level::{Level, LevelScale};
+use crate::log_normalization::Event;
 use crate::timestamps;
 
 /// The fields of a log line, borrowed from the line.

@@ -233,9 +233,10 @@ fn integer_of(value: &Value) -> Option<i64> {
 fn time_of(value: &Value) -> Option<i64> {
     match value {
         Value::String(text) => timestamps::of_text(text),
-        Value::Number(number) => {
-            number.as_i64().map(timestamps::of_whole).or_else(|| timestamps::of_real(number.as_f64()?))
-        }
+        Value::Number(number) => number
+            .as_i64()
+            .map(timestamps::of_whole)
+            .or_else(|| timestamps::of_real(number.as_f64()?)),
         _ => None,
     }
 }

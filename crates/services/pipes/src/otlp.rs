@@ -13,8 +13,8 @@ use keld_types::base64;
 use serde_json::{Map, Value};
 
 use crate::error::InputError;
-use crate::log_normalization::Event;
 use crate::log_level::Level;
+use crate::log_normalization::Event;
 
 /// The maximum nesting depth of the values in an OTLP log record, which bounds stack use.
 const DEPTH_MAX: usize = 50;

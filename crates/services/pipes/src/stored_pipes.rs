@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{ChangeError, UnreadableRecord};
 use crate::event_priority_class::Classes;
-use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 use crate::pipe::{ConnectorTypes, Pipe};
+use crate::pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
 pub const TOPIC: &str = "__keld_pipes";

@@ -9,9 +9,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::Text;
 use serde_json::{Map, Value};
 
-use crate::log_normalization::Event;
 use crate::log_level::SEVERITIES;
 use crate::log_line_parser::program;
+use crate::log_normalization::Event;
 use crate::timestamps;
 
 /// The maximum size of a syslog message in bytes. A larger message is split, so that its parts fit

@@ -6,9 +6,9 @@ use crate::data_file::{Content, DataFile, EncodedFile, OffsetRange, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
 use crate::iceberg_schema::Schema;
+use crate::key_positions::RowIndex;
 use crate::parquet_reader::{FileParts, Projection};
 use crate::parquet_writer::FileWriter;
-use crate::key_positions::RowIndex;
 use crate::table::Table;
 
 /// The minimum number of consecutive small data files that a compaction merges.

@@ -252,7 +252,9 @@ pub(crate) fn has_nanoseconds(value: &Value, kind: &ColumnType, hint: Option<&Ty
             let ns = match hint.map_or(Encoding::Plain, TypeHint::encoding) {
                 Encoding::Millis | Encoding::Micros => None,
                 Encoding::Nanos => value.as_i64(),
-                _ => value.as_i64().filter(|it| sentinel_us(*it).is_none()).map(timestamps::of_whole),
+                _ => {
+                    value.as_i64().filter(|it| sentinel_us(*it).is_none()).map(timestamps::of_whole)
+                }
             };
             ns.is_some_and(|ns| ns % 1000 != 0)
         }

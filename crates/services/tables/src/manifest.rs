@@ -153,7 +153,8 @@ impl Manifest {
         removed: &BTreeSet<String>,
         id: i64,
     ) -> Result<ManifestDraft, String> {
-        let (header, mut entries) = avro_container::read(self.loaded.as_ref().map_or(&[], |it| &it.bytes))?;
+        let (header, mut entries) =
+            avro_container::read(self.loaded.as_ref().map_or(&[], |it| &it.bytes))?;
         if header.get("format-version").is_none_or(|version| version != "2") {
             return Err(format!("{} has format version 1: rewrite the manifests", self.path()));
         }

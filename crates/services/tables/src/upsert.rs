@@ -12,9 +12,11 @@ use crate::data_file::{DataFile, EncodedFile, Partition};
 use crate::datum::Datum;
 use crate::error::TableError;
 use crate::iceberg_schema::Schema;
+use crate::key_positions::{
+    FileKeys, KeyHash, PositionDeletes, RowIndex, delete_file_path, key_hash,
+};
 use crate::parquet_reader::{FileParts, Projection};
 use crate::row_stages::{Change, ChangeOrder, Origin, PendingRow, Row, StoredRow};
-use crate::key_positions::{FileKeys, KeyHash, PositionDeletes, RowIndex, delete_file_path, key_hash};
 use crate::table::{Isolation, Table, TableChange};
 
 /// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.

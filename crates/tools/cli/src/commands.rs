@@ -37,8 +37,10 @@ use keld_env::Env;
 use keld_types::TopicName;
 
 use crate::profiles;
-use keld_ops::shared_arguments::{DEFAULT_BOOTSTRAP, add_pairs, client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{
+    DEFAULT_BOOTSTRAP, add_pairs, client_config, properties, topic_name,
+};
 use keld_ops::{http_schema_registry, librdkafka_properties};
 use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use keld_config::Properties;
 
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::text_formatting::properties_value;
 use keld_ops::input_files::properties;
+use keld_ops::text_formatting::properties_value;
 
 /// The property that marks a production cluster. Kafka's clients ignore it.
 pub const PRODUCTION: &str = "keld.production";

@@ -108,7 +108,9 @@ async fn serve(State(console): State<Arc<Console>>, request: Request) -> Respons
     let mut response = match place.map(|rest| rest.strip_prefix('/').ok_or(rest)) {
         // The redirect is relative, so it works behind any proxy prefix.
         None if path == "/" => redirect(),
-        None if keld_rest_proxy::is_path(&path) => return rest_proxy::serve(&console, head, body).await,
+        None if keld_rest_proxy::is_path(&path) => {
+            return rest_proxy::serve(&console, head, body).await;
+        }
         Some(Err("")) => redirect(),
         None | Some(Err(_)) => StatusCode::NOT_FOUND.into_response(),
         Some(Ok(place)) => match place.strip_prefix("api/") {

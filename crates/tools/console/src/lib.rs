@@ -11,10 +11,10 @@
 mod api_routes;
 mod assets;
 mod broker_access;
-mod handler_dispatch;
 mod cli_connection_option;
 mod endpoint_definition;
 mod endpoints;
+mod handler_dispatch;
 mod http;
 mod http_error;
 mod oidc;

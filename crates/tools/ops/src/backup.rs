@@ -1,6 +1,6 @@
 //! Saves a topic to a file and restores it. The file format is in [`crate::backup_format`].
 
 pub(crate) mod batch_writer;
-mod merge_small_batches;
 pub mod load_archive;
+mod merge_small_batches;
 pub mod save;

@@ -1,8 +1,8 @@
 //! Cluster operations: descriptions, health checks, draining and rebalancing.
 
 pub mod balancer;
-pub mod drained_and_demoted;
 pub mod drain_and_rebalance;
+pub mod drained_and_demoted;
 mod execute_reassignment;
 pub mod health;
 pub mod info;

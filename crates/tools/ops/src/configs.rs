@@ -7,9 +7,9 @@ use keld_config::{Scope, Support};
 use keld_types::ErrorCode;
 use serde::Serialize;
 
-use crate::shared_arguments::{meant, settings};
 use crate::command_error::Failure;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_arguments::{meant, settings};
 
 /// The values of `ConfigEntry::source` that mean a static broker config (4) and a built-in default
 /// (5).

@@ -6,8 +6,8 @@
 mod cause;
 mod diagnose;
 mod hot_keys;
-mod metric_history;
 mod live_sampling;
+mod metric_history;
 
 #[cfg(test)]
 mod tests;
@@ -24,9 +24,9 @@ use keld_types::{ErrorCode, GroupId, TopicName};
 use serde::Serialize;
 
 pub use self::cause::Cause;
+use self::live_sampling::{Samples, topic_partition};
 use self::metric_history::Histories;
 pub use self::metric_history::MetricHistory;
-use self::live_sampling::{Samples, topic_partition};
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
 use crate::slow_requests::{self, SlowRequestReport};

@@ -1,11 +1,11 @@
 //! Operations on consumer, streams and share groups: members, lag, diagnosis and offset resets.
 
-mod most_lagging;
 mod dead_letters;
 mod explain;
 mod group_types;
 mod lag;
 mod lag_sampling;
+mod most_lagging;
 mod redrive;
 mod reset_offsets;
 
@@ -13,7 +13,6 @@ use keld_client::Admin;
 use keld_types::{GroupId, TopicPartition};
 use serde::Serialize;
 
-pub(crate) use self::most_lagging::backlogs;
 pub use self::dead_letters::{DeadLetterQueue, dead_letter_queues};
 pub use self::explain::{Diagnosis, Finding, OpenTransaction, explain, open_transactions};
 use self::group_types::group_error;
@@ -22,6 +21,7 @@ pub(crate) use self::group_types::{is_consumed, pipe_of};
 pub use self::lag::{
     GroupLag, GroupListing, LagOptions, OffsetLag, OffsetLags, PartitionLag, describe, lag, list,
 };
+pub(crate) use self::most_lagging::backlogs;
 pub(crate) use self::redrive::is_progress_group;
 pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
 pub use self::reset_offsets::{

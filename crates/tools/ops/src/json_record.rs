@@ -111,7 +111,7 @@ pub enum LineError {
 pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, LineError> {
     match serde_json::from_slice(line).map_err(LineError::Syntax)? {
         Value::Object(object) => from_fields(&object, topic).map_err(LineError::Field),
-        other => Err(LineError::NotAnObject(shown(&other).to_string())),
+        other => Err(LineError::NotAnObject(shown(&other))),
     }
 }
 
@@ -256,7 +256,8 @@ mod tests {
             (r#"{"value":"","timestamp":"now"}"#, "`timestamp` must be an integer, found \"now\""),
             (r#"{"value":"","headers":{"a":"b"}}"#, r#"`headers` must be a list, found {"a":"b"}"#),
         ] {
-            assert_eq!(read(line.as_bytes(), &TopicName::new("t")), Err(reason.to_owned()));
+            let error = read(line.as_bytes(), &TopicName::new("t")).expect_err(line);
+            assert_eq!(error.to_string(), reason);
         }
         let null = read(br#"{"value":null}"#, &TopicName::new("t")).expect("a tombstone");
         assert_eq!(null.record.value, None);

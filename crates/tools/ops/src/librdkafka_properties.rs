@@ -4,8 +4,8 @@
 use keld_config::Properties;
 
 use crate::command_error::Failure;
-use crate::jaas_config::KERBEROS_PROPERTIES;
 use crate::input_files;
+use crate::jaas_config::KERBEROS_PROPERTIES;
 
 /// The names of librdkafka properties, each with the Java client property that has the same
 /// meaning.

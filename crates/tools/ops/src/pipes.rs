@@ -2,8 +2,8 @@
 
 mod config_store;
 mod connector_setting_descriptions;
-mod status;
 pub mod iceberg_tables;
+mod status;
 mod test_with_sample;
 mod transform_preview;
 mod validation;

@@ -19,8 +19,8 @@ use serde::Serialize;
 
 pub use self::rules::{Finding, Level};
 use crate::command_error::Failure;
-use crate::text_formatting::shell_quote;
 use crate::input_files::properties;
+use crate::text_formatting::shell_quote;
 
 /// The findings of a security audit, each with the brokers that it applies to.
 type Findings = BTreeMap<Finding, Vec<String>>;

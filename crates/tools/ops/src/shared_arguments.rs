@@ -13,9 +13,9 @@ use keld_types::TopicName;
 use regex::Regex;
 
 use crate::command_error::Failure;
+pub use crate::input_files::properties;
 use crate::jaas_config;
 use crate::librdkafka_properties;
-pub use crate::input_files::properties;
 
 /// The default bootstrap server.
 pub const DEFAULT_BOOTSTRAP: &str = "localhost:9092";

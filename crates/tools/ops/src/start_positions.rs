@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use keld_client::{Admin, Consumer, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use crate::shared_arguments::joined;
 use crate::command_error::{Failure, Outcome};
+use crate::shared_arguments::joined;
 use crate::time_spec::utc_ms;
 
 /// A start position in a partition.

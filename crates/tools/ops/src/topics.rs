@@ -1,10 +1,10 @@
 //! Topic operations.
 
+mod basic_operations;
 pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;
 pub mod deleted;
-mod basic_operations;
 mod system_topics;
 pub mod tiering;
 pub mod undelete;

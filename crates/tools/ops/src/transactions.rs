@@ -5,9 +5,9 @@ use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
 use serde::Serialize;
 
 use crate::command_error::Failure;
-use crate::shared_reports::Done;
 use crate::hanging_transactions;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_reports::Done;
 
 /// A transactional ID and the state of its transaction.
 #[derive(Clone, Debug, Serialize)]

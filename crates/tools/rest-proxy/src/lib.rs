@@ -9,7 +9,6 @@ mod dry_run;
 mod embedded_format;
 mod error;
 mod json;
-mod topic_lookup;
 mod openapi;
 mod password_revocation;
 mod producer;
@@ -18,6 +17,7 @@ mod request;
 mod routes;
 mod schemas;
 mod server_sent_events;
+mod topic_lookup;
 mod v2;
 mod v3;
 

@@ -18,8 +18,8 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use crate::error::{RestError, Result};
-use crate::topic_lookup;
 use crate::request::Request;
+use crate::topic_lookup;
 
 /// The maximum number of server-sent events buffered for a slow client. Consumption pauses while
 /// the buffer is full.

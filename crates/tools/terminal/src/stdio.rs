@@ -146,8 +146,10 @@ impl Terminal {
         let width = terminal_size::terminal_size_of(io::stderr())
             .map_or(COLUMNS_DEFAULT, |(width, _)| usize::from(width.0));
         // A wrapped line could not be overwritten.
-        let text: String =
-            escape_control_characters::single_line(text).chars().take(width.saturating_sub(1)).collect();
+        let text: String = escape_control_characters::single_line(text)
+            .chars()
+            .take(width.saturating_sub(1))
+            .collect();
         self.flush();
         self.write_stderr(&format!("\r{text}\x1b[K"));
         self.has_status = true;

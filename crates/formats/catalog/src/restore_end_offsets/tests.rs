@@ -2,8 +2,8 @@
 //! few partitions.
 
 use super::*;
-use crate::stored_id::Id;
 use crate::offset_checkpoint::{Commit, PartitionMark};
+use crate::stored_id::Id;
 use keld_types::Uuid;
 
 const TOPIC: Id = Id(Uuid::from_parts(1, 1));

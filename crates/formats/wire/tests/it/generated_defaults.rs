@@ -1,7 +1,7 @@
 //! Tests that each message's `Default` value matches the defaults in its schema.
 
-use crate::schemas::every;
 use crate::random_values::{Schema, Struct};
+use crate::schemas::every;
 
 #[test]
 fn a_default_message_is_written_as_the_schema_says() {

@@ -11,9 +11,9 @@ use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use bytes::Bytes;
 use serde_json::Value as Json;
 
+use crate::random_values::{Schema, Shape};
 use crate::schemas::every;
 use crate::seeded_random::Seeded;
-use crate::random_values::{Schema, Shape};
 
 struct Oracle {
     child: Child,

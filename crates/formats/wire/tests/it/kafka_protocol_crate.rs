@@ -5,9 +5,9 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
 
 use crate::message_schema_format::Message;
+use crate::random_values::{Schema, Shape};
 use crate::schemas::every;
 use crate::seeded_random::Seeded;
-use crate::random_values::{Schema, Shape};
 
 /// The versions that `kafka-protocol` 0.18 cannot read, because they were missing or unstable in
 /// its schemas.

@@ -9,10 +9,10 @@ use keld_wire::messages::{
 use keld_wire::{DecodeError, Decoder, Message, decode_message};
 
 use crate::allocation::{Allocated, measure};
-use crate::type_erased_message::Recoder;
+use crate::random_values::{Schema, Shape};
 use crate::schemas::every;
 use crate::seeded_random::Seeded;
-use crate::random_values::{Schema, Shape};
+use crate::type_erased_message::Recoder;
 
 const SHAPE: Shape = Shape { unknown_tags: true, elements_max: 2 };
 

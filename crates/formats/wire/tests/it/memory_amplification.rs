@@ -6,8 +6,8 @@ use keld_wire::{DecodeError, decode_message};
 
 use crate::allocation::measure;
 use crate::message_schema_format::{Field, Type};
-use crate::schemas::every;
 use crate::random_values::{Schema, Struct, Value, put_varint};
+use crate::schemas::every;
 
 /// The number of empty elements put into the array under test.
 const ELEMENTS: usize = 4000;

@@ -6,9 +6,9 @@
 use bytes::Bytes;
 use keld_wire::{Decoder, Shape as Table, bytes_of_base64, shapes};
 
+use crate::random_values::{Schema, Shape};
 use crate::schemas::every;
 use crate::seeded_random::Seeded;
-use crate::random_values::{Schema, Shape};
 
 const TABLES: [&[Table]; 9] = [
     shapes::METADATA_RECORDS,

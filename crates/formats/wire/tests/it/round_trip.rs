@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
+use crate::random_values::{Schema, Shape};
 use crate::schemas::every;
 use crate::seeded_random::Seeded;
-use crate::random_values::{Schema, Shape};
 
 #[test]
 fn random_instances_of_every_message_and_version_come_back_byte_for_byte() {

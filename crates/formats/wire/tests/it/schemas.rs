@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use crate::every::EVERY;
-use crate::type_erased_message::Recoder;
 use crate::message_schema_format::Message;
+use crate::type_erased_message::Recoder;
 
 /// Every message with its schema.
 pub(crate) fn every() -> Vec<(&'static Recoder, Message)> {

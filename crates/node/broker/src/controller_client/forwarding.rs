@@ -2,8 +2,8 @@
 //! (KIP-590). `crate::request_handling::apis::quorum::envelope` is the receiving side.
 
 use super::client::{Attempt, ControllerClient};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::security::audit::AuditedRequest;
 use bytes::Bytes;
 use keld_quorum::ActiveController;

@@ -93,7 +93,8 @@ async fn views(
     topics: &BTreeSet<TopicName>,
 ) -> BTreeMap<BrokerId, BrokerView> {
     let brokers: Vec<BrokerId> = client.metadata().brokers.keys().copied().collect();
-    let views = join_all(brokers.iter().map(|id| source_cluster_requests::view(client, *id, topics))).await;
+    let views =
+        join_all(brokers.iter().map(|id| source_cluster_requests::view(client, *id, topics))).await;
     let answered = brokers.into_iter().zip(views).filter_map(|(id, view)| {
         let (cluster, view) = view.ok()?;
         (cluster == cluster_id).then_some((id, view))
@@ -112,7 +113,9 @@ async fn log_ends<'a>(
     for leader in leaders {
         by_broker.entry(leader.broker).or_default().push((leader, leader.epoch));
     }
-    let requests = by_broker.iter().map(|(id, epochs)| source_cluster_requests::epoch_ends(client, *id, epochs));
+    let requests = by_broker
+        .iter()
+        .map(|(id, epochs)| source_cluster_requests::epoch_ends(client, *id, epochs));
     let ends = join_all(requests).await.into_iter().flatten().flatten();
     ends.map(|(partition, end)| {
         let end = end.and_then(|end| end.ok_or_else(|| "the source has no end offset".to_owned()));

@@ -151,7 +151,9 @@ enum Sample {
 impl Check<'_> {
     async fn sample(&self, offset: Offset) -> Result<Sample, ClientError> {
         let unknown = |reason| Ok(Sample::Verdict(History::Unknown(reason)));
-        let Some(data) = source_cluster_requests::first_batch(self.client, self.leader, offset).await? else {
+        let Some(data) =
+            source_cluster_requests::first_batch(self.client, self.leader, offset).await?
+        else {
             return unknown("the source's response lacks the partition".to_owned());
         };
         let no_overlap = Sample::NoOverlap { source_start: Offset::new(data.log_start_offset) };
@@ -187,8 +189,13 @@ impl Check<'_> {
         if self.partition.offsets().is_some_and(|offsets| offset >= offsets.log_end) {
             return Ok(None);
         }
-        let read =
-            local_replica_reads::read(self.shared, self.partition, offset, 1, PartitionLog::log_end_offset);
+        let read = local_replica_reads::read(
+            self.shared,
+            self.partition,
+            offset,
+            1,
+            PartitionLog::log_end_offset,
+        );
         Ok(first_of(read.await?.bytes))
     }
 
@@ -201,7 +208,8 @@ impl Check<'_> {
             // The source has no end offset for an epoch above its current one.
             let asked = asked.min(self.leader.epoch);
             let query = [(self.leader, asked)];
-            let ends = source_cluster_requests::epoch_ends(self.client, self.leader.broker, &query).await?;
+            let ends = source_cluster_requests::epoch_ends(self.client, self.leader.broker, &query)
+                .await?;
             let remote = match ends.into_iter().next().map(|(_, end)| end) {
                 Some(Ok(Some(remote))) if remote.leader_epoch <= asked => remote,
                 Some(Err(reason)) => return Ok(Err(reason)),

@@ -69,13 +69,14 @@ impl Fetcher {
             (name.clone(), position)
         });
         let request = self.session.next(&positions.collect());
-        let response = match source_cluster_requests::fetch(&self.client, self.leader, &request).await {
-            Ok(response) => response,
-            Err(error) => {
-                self.session.restart();
-                return self.fail_all(asked.values(), &error.to_string());
-            }
-        };
+        let response =
+            match source_cluster_requests::fetch(&self.client, self.leader, &request).await {
+                Ok(response) => response,
+                Err(error) => {
+                    self.session.restart();
+                    return self.fail_all(asked.values(), &error.to_string());
+                }
+            };
         if !self.session.take(response.error_code, response.session_id) {
             if !session::is_lost(response.error_code) {
                 return self.fail_all(asked.values(), &response.error_code.to_string());

@@ -49,7 +49,8 @@ async fn look(
     digest: &mut Digest,
 ) -> Result<bool, String> {
     let end = move |log: &PartitionLog| log.high_watermark().min(to);
-    let batches = local_replica_reads::read(shared, partition, digest.next, LOOK_BYTES, end).await?;
+    let batches =
+        local_replica_reads::read(shared, partition, digest.next, LOOK_BYTES, end).await?;
     let mut extended = digest.clone();
     let work = move || (add(batches, to, &mut extended), extended);
     let added = shared.node_context.env.block("digest", work).await;

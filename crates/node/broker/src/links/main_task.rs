@@ -137,7 +137,10 @@ fn target(
         return Err("the topic was deleted and recreated at the source".to_owned());
     }
     let there = topic.partitions.iter().find(|there| there.index == name.partition);
-    let leader = source_cluster_requests::leader_of(topic, there.ok_or("the source has no such partition")?)?;
+    let leader = source_cluster_requests::leader_of(
+        topic,
+        there.ok_or("the source has no such partition")?,
+    )?;
     match leader.epoch < partition.leader_and_epoch().1 {
         true => Ok(FetchTarget { leader, epoch_min: marks.epoch_min }),
         false => Err(STARTING.to_owned()),

@@ -7,12 +7,12 @@
 mod export;
 mod first_unread_timestamp;
 mod kafka_exporter;
-mod partition_leader_queries;
 mod measurement;
+mod partition_leader_queries;
 mod summary;
 
-use self::partition_leader_queries::{Leaders, Offsets};
 use self::measurement::{GroupLag, Measurement, PartitionLag, Position, TopicLag};
+use self::partition_leader_queries::{Leaders, Offsets};
 use self::summary::Baselines;
 use crate::common::node_context::NodeContext;
 use crate::coordinators::coordinator_runtime::Groups;

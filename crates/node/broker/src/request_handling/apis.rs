@@ -13,8 +13,8 @@ pub(crate) mod transactions;
 
 use crate::controller_client::is_forwarded;
 use crate::coordinators::share_state::ShareStates;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::authorization::{Authorize, authorize_and_handle};
 use crate::security::authorizer::RequiredAcl;
 use admin::{
@@ -46,7 +46,7 @@ use keld_wire::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use keld_wire::{ApiKey, Decode as _, DecodeError, Decoder, RequestPreamble};
-use quorum::{QuorumApi, node_requests, describe_quorum, envelope, raft_rpcs, raft_voters};
+use quorum::{QuorumApi, describe_quorum, envelope, node_requests, raft_rpcs, raft_voters};
 use records::{
     RecordsApi, delete_records, describe_producers, filtered_fetch, list_offsets,
     offset_for_leader_epoch, produce,

@@ -9,6 +9,7 @@
 //! checks the permission in that table, and the implementations check any others. Error codes and
 //! response shapes match Apache Kafka.
 
+mod acls_and_credentials;
 mod admin;
 mod cluster;
 mod configs;
@@ -18,13 +19,12 @@ pub(crate) mod links;
 mod offsets;
 mod quorum;
 pub(crate) mod records;
-mod acls_and_credentials;
 mod share_groups;
 mod streams;
 mod transactions;
 
-use crate::network::request_context::RequestContext;
 use crate::network::reply::{Reply, ResponseEdit};
+use crate::network::request_context::RequestContext;
 use crate::security::authorizer::{Access, RequiredAcl};
 use keld_metadata::ClusterImage;
 use keld_security::acl::{AclOperation, Action, CLUSTER_NAME, ResourceType};

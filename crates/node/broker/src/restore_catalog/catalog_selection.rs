@@ -1,7 +1,7 @@
 //! Finds the restore catalogs in the object store, and chooses the version that a restore uses.
 
-use super::object_io::{read_version, store_problem, versions};
 use super::broker_handles::{CatalogParts, overrides};
+use super::object_io::{read_version, store_problem, versions};
 use keld_catalog::{Id, Metadata, PlanRequest, Problem, Source, Storage, TopicEntry, object_keys};
 use keld_links::Origins;
 use keld_types::TopicName;
@@ -121,7 +121,8 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
             all.push(CatalogVersions { id, metadata, marks });
         } else if marks.len() + metadata.len() > 1 {
             // A catalog that is just beginning has one version. More mean that objects are gone.
-            let directory = if marks.is_empty() { object_keys::marks(id) } else { object_keys::metadata(id) };
+            let directory =
+                if marks.is_empty() { object_keys::marks(id) } else { object_keys::metadata(id) };
             let message = format!("the objects in {} are missing", store.location(&directory));
             return Err(Problem::new(
                 message,
@@ -136,7 +137,8 @@ async fn catalogs(parts: &CatalogParts, only: Option<Id>) -> Result<Vec<CatalogV
 impl CatalogVersions {
     async fn read(&self, parts: &CatalogParts, version: usize) -> Result<Metadata, Problem> {
         let time_ms = self.metadata[version];
-        let metadata = read_version(parts.store(), &object_keys::metadata(self.id), time_ms).await?;
+        let metadata =
+            read_version(parts.store(), &object_keys::metadata(self.id), time_ms).await?;
         metadata.map_err(|reason| unreadable(reason, time_ms))
     }
 

@@ -71,8 +71,9 @@ pub(super) fn storage_of(
 /// `INHERITED`.
 pub(super) fn topic_defaults(node_context: &NodeContext) -> Configs {
     let (layers, config) = (node_context.layers(), node_context.config());
-    let entries =
-        describe_configs::topic(&layers, &config, &Configs::new(), |name| INHERITED.contains(&name));
+    let entries = describe_configs::topic(&layers, &config, &Configs::new(), |name| {
+        INHERITED.contains(&name)
+    });
     entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect()
 }
 

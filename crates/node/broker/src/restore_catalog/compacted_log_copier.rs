@@ -5,9 +5,9 @@
 //! last upload are added to the copy. A new full copy, called a generation, begins when the copy
 //! has grown well beyond the compacted log, or can no longer be continued.
 
+use super::broker_handles::CatalogParts;
 use super::cluster_description::storage_of;
 use super::object_io::store_problem;
-use super::broker_handles::CatalogParts;
 use bytes::{Bytes, BytesMut};
 use keld_catalog::{
     Chunk, DeletedTopic, Generation, Id, PartitionKey, Problem, Storage, generations, object_keys,

@@ -42,7 +42,8 @@ pub(super) async fn read_version<T: DeserializeOwned>(
     directory: &str,
     time_ms: i64,
 ) -> Result<Result<T, String>, Problem> {
-    read(store, &object_keys::version(directory, time_ms), |bytes| keld_catalog::decode(&bytes)).await
+    read(store, &object_keys::version(directory, time_ms), |bytes| keld_catalog::decode(&bytes))
+        .await
 }
 
 pub(super) async fn write_version(

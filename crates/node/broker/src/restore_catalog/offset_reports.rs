@@ -2,9 +2,9 @@
 //! first reports the offsets of its partitions and groups, then the transaction commits that it
 //! coordinated.
 
+use super::broker_handles::CatalogParts;
 use super::cluster_description::storage_of;
 use super::compacted_log_copier::Copier;
-use super::broker_handles::CatalogParts;
 use crate::controller_client::OFFSETS_TOPIC;
 use keld_catalog::{
     CommitsReport, CommittedOffset, GroupOffsets, Id, JournalPosition, OffsetsReport,

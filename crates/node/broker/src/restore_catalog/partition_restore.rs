@@ -6,9 +6,9 @@
 //! may lie within the last segment. Records are downloaded into the log only for a compacted
 //! partition.
 
+use super::broker_handles::{CatalogParts, cluster_problem};
 use super::compacted_log_copier;
 use super::object_io::read;
-use super::broker_handles::{CatalogParts, cluster_problem};
 use super::segment_listing::{ListedSegment, Listing};
 use bytes::{Bytes, BytesMut};
 use keld_catalog::{Problem, generation_for, generations, object_keys};

@@ -1,10 +1,10 @@
 //! Plans a restore from the store alone. Planning changes nothing.
 
+use super::background_queries::Progress;
+use super::broker_handles::{CatalogParts, overrides};
 use super::catalog_selection::{self, Selection, unreadable};
 use super::cluster_description;
-use super::background_queries::Progress;
 use super::object_io::{read_version, store_problem};
-use super::broker_handles::{CatalogParts, overrides};
 use super::restorable_offsets::{Survey, SurveyRequest};
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
@@ -173,8 +173,9 @@ impl<'a> Planner<'a> {
         let (store, source) = (self.parts.store(), &self.selection.source);
         let mut newest = None;
         if source.newest_ms != mark.time_ms {
-            newest =
-                read_version::<Mark>(store, &object_keys::marks(source.id), source.newest_ms).await?.ok();
+            newest = read_version::<Mark>(store, &object_keys::marks(source.id), source.newest_ms)
+                .await?
+                .ok();
         }
         let (mut owners, mut requests) = (Vec::new(), Vec::new());
         for (owner, draft) in drafts.iter().enumerate() {

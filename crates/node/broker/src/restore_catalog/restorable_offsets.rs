@@ -3,7 +3,8 @@
 use super::compacted_log_copier;
 use super::segment_listing::Listing;
 use keld_catalog::{
-    Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations, object_keys,
+    Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations,
+    object_keys,
 };
 use keld_links::Origins;
 use keld_object_store::ObjectStore;

@@ -2,9 +2,9 @@
 //! The task fills the partition with the original topic's records. The topic's configs describe all
 //! the work, so a new leader simply starts over.
 
+use super::broker_handles::CatalogParts;
 use super::cluster_description::is_restoring;
 use super::partition_restore::Replay;
-use super::broker_handles::CatalogParts;
 use keld_catalog::{AdoptionState, AdoptionStatus};
 use keld_links::Origins;
 use keld_metadata::ConfigResourceType;

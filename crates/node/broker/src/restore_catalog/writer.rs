@@ -5,9 +5,9 @@
 //! has changed. It writes and deletes only in this cluster's own catalog, and only the copies of
 //! its own topics.
 
+use super::broker_handles::{CatalogParts, cluster_problem, overrides};
 use super::compacted_log_copier::{self, Copier};
 use super::object_io::{read_version, store_problem, versions, write_version};
-use super::broker_handles::{CatalogParts, cluster_problem, overrides};
 use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -173,7 +173,8 @@ impl Writer {
         builder.written(mark);
         let before_ms = now_ms.saturating_sub(parts.node_context.config().catalog.retention_ms);
         self.prune(&object_keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
-        self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms).await?;
+        self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms)
+            .await?;
         swept.map(|()| builder.is_complete())
     }
 

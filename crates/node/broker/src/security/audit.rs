@@ -5,13 +5,13 @@
 //! disabled there is no [`AuditLog`] and no cost.
 
 mod audited_request;
-mod request_changes;
 mod event;
 mod log;
 mod queue;
+mod request_changes;
 
 pub(crate) use audited_request::{AuditReport, AuditedRequest};
-pub(crate) use request_changes::is_change;
 pub(crate) use event::Caller;
 pub use log::AuditLog;
 pub use queue::{AuditBatch, AuditDestination};
+pub(crate) use request_changes::is_change;

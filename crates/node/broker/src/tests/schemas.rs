@@ -2,7 +2,9 @@
 
 use super::data_path::{fetch, named, partition, produce, values};
 use super::support::{Client, World, batch, batch_of};
-use crate::data_plane::schema_validation_settings::{ExpectedSchema, SchemaError, SchemaProvider, Validator};
+use crate::data_plane::schema_validation_settings::{
+    ExpectedSchema, SchemaError, SchemaProvider, Validator,
+};
 use keld_env::sim::WALL_START_MS;
 use keld_env::{BoxFuture, Env};
 use keld_record::{BatchProducer, Compression};

@@ -4,8 +4,8 @@
 //! `DELETE_SEGMENT_FINISHED`. Only objects that this cluster's metadata names are ever deleted.
 
 use super::background_work_limits::ConcurrencyLimit;
-use super::shared_handles::RemoteStorage;
 use super::object_store_access::PrefixOwner;
+use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use futures_util::future::try_join_all;
 use keld_object_store::{ObjectStore, StoreError};

@@ -7,11 +7,11 @@
 use super::deletion::Deleter;
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata_follower::MetadataFollower;
-use super::obsolete_segments::Sweeper;
-use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
-use super::planner_input::topic_config;
-use super::shared_handles::RemoteStorage;
 use super::object_store_access::PrefixOwner;
+use super::obsolete_segments::Sweeper;
+use super::planner_input::topic_config;
+use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
+use super::shared_handles::RemoteStorage;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, LoadedDelta};

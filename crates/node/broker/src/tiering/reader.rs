@@ -6,21 +6,21 @@
 //! outlives the request that started it.
 
 mod aborted_transactions;
-mod log_start_state;
+mod batch_reads;
 mod cache;
 mod chunk;
+mod chunk_layout;
 mod download;
 mod error;
 mod handle;
-mod chunk_layout;
-mod local_store_reads;
-mod lru_map;
 mod list_offsets;
+mod local_store_reads;
+mod log_start_state;
+mod lru_map;
 mod read_ahead;
 mod recent_reads;
-mod batch_reads;
 
+pub(crate) use batch_reads::read_of;
 pub(crate) use error::{Blocked, Deferred, Wakeup};
 pub(crate) use handle::RemoteReader;
 pub(crate) use list_offsets::{OffsetLookup, TieredQuery};
-pub(crate) use batch_reads::read_of;

@@ -1,9 +1,9 @@
 //! One round of tiering work on one replica: roll, trim and, on the leader, retention, deletion and
 //! one upload. The planner decides each step from a fresh view of the log and the remote segments.
 
+use super::background_work_limits::ConcurrencyLimit;
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
-use super::background_work_limits::ConcurrencyLimit;
 use super::metadata::MetadataLoading;
 use super::planner_input::{ReplicaView, policy_of, topic_config};
 use super::segment_adoption::is_adopting;

@@ -1,7 +1,7 @@
 //! Builds the broker's tiered storage status, for diagnostics queries and metrics.
 
-use super::reader::RemoteReader;
 use super::planner_input::ReplicaView;
+use super::reader::RemoteReader;
 use super::shared_handles::RemoteStorage;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::PartitionTable;

@@ -4,10 +4,10 @@
 //! The order is: `COPY_SEGMENT_STARTED`, the `.log`, `.indexes` and manifest objects, then
 //! `COPY_SEGMENT_FINISHED`. An upload holds one part in memory, and reads it on a blocking thread.
 
-use super::fault_status::StoreWork;
 use super::background_work_limits::{ConcurrencyLimit, RateLimit};
-use super::shared_handles::RemoteStorage;
+use super::fault_status::StoreWork;
 use super::object_store_access::PrefixOwner;
+use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use bytes::Bytes;
 use keld_log::ExportedSegment;

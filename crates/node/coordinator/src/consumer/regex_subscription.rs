@@ -89,14 +89,16 @@ fn automaton(text: &str, is_unicode: bool) -> Result<DFA, String> {
 }
 
 /// The error for a regex that has a syntax error or is too large.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct InvalidRegex(String);
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InvalidRegex {
+    /// The reason, in the words of the regex parser.
+    pub reason: String,
+}
 
 impl NameRegex {
     /// Compiles a regex for arbitrary Unicode names, or returns the reason it is invalid.
     pub fn new(pattern: &str) -> Result<Self, InvalidRegex> {
-        compile_as(pattern, &[true]).map_err(InvalidRegex)
+        compile_as(pattern, &[true]).map_err(|reason| InvalidRegex { reason })
     }
 
     /// Whether the regex matches the whole of `name`. Always `false` once matching has been

@@ -5,12 +5,12 @@
 //! files ([`PartitionLog::commit_compaction`](crate::PartitionLog)), holding the lock only for the
 //! renames (see `swap`). The caller schedules the steps, so it can throttle or cancel the work.
 
-use super::block_index::BlockIndexes;
-use super::error::CompactError;
 use super::batch_retention::{
     Decision, FilterBuffers, FilterError, FilterOutcome, FilterRules, Payload, RecordCounts,
     RecordFilter, empty,
 };
+use super::block_index::BlockIndexes;
+use super::error::CompactError;
 use super::key_map::{KeyMap, NewestRecord};
 use super::options::{CompactOptions, CompactStats, Step};
 use super::plan::{CompactionPlan, SourceSegment};

@@ -1,8 +1,8 @@
 //! The plan of a compaction: a copy of the log's segment list, offsets and producer state, taken
 //! when the compaction starts.
 
-use super::error::CompactError;
 use super::batch_retention::LastOfProducer;
+use super::error::CompactError;
 use crate::config::LogConfig;
 use crate::directory_state::DirectoryState;
 use crate::file_names::SegmentFile;

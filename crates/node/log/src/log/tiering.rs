@@ -7,8 +7,8 @@
 //! is a copy of the earlier leader epochs, in `.keld-remote-epochs`.
 
 use super::PartitionLog;
-use super::retention::{PendingDeletions, locked};
 use super::boundary_producer_snapshot::{Snapshot, SnapshotSource};
+use super::retention::{PendingDeletions, locked};
 use crate::checkpoint;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;

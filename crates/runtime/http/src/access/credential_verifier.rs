@@ -16,9 +16,9 @@ use keld_security::sasl::scram::{ITERATIONS_MIN, ScramCredential, ScramHash};
 use keld_types::Principal;
 use ring::digest;
 
-use super::node_security_interface::{AuthenticationError, SecurityBackend, StoredPassword};
 use super::credentials::Credentials;
 use super::login_throttle::Throttle;
+use super::node_security_interface::{AuthenticationError, SecurityBackend, StoredPassword};
 use super::rejection::Rejection;
 
 /// The maximum number of entries in each cache of password or token check results. A full cache

@@ -9,16 +9,16 @@ use keld_env::Env;
 use keld_security::jwt::TokenOwner;
 use keld_types::Principal;
 
-use super::node_security_interface::{
-    AuthenticationError, AuthenticationMethods, SecurityBackend, SecurityEvent, Unsecured,
-};
+use super::credential_verifier::{Proof, Verifier};
 use super::credentials::Credentials;
 use super::endpoint::Endpoint;
 use super::identity::Identity;
+use super::node_security_interface::{
+    AuthenticationError, AuthenticationMethods, SecurityBackend, SecurityEvent, Unsecured,
+};
 use super::origin::OriginPolicy;
 use super::rejection::Rejection;
 use super::route_table::{Rule, on_cluster, on_topic};
-use super::credential_verifier::{Proof, Verifier};
 use crate::connection_info::Peer;
 
 /// The access control that all HTTP endpoints of a node share. Cheap to clone.

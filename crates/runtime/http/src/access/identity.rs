@@ -8,11 +8,11 @@ use keld_security::acl::Action;
 use keld_security::sasl::Mechanism;
 use keld_types::Principal;
 
-use super::node_security_interface::{Caller, Decision, SecurityEvent, StoredPassword};
+use super::credential_verifier::{Proof, Verifier};
 use super::credentials::Credentials;
 use super::endpoint::Endpoint;
+use super::node_security_interface::{Caller, Decision, SecurityEvent, StoredPassword};
 use super::rejection::Rejection;
-use super::credential_verifier::{Proof, Verifier};
 
 /// The caller of an HTTP request that passed access control. Each authorization check uses the
 /// current ACLs, so an `Identity` can be kept for a whole session without its permissions going

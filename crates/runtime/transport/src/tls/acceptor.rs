@@ -2,12 +2,12 @@
 
 use super::error::{InvalidSecurityConfig, describe};
 use super::keystore::Keystore;
-use super::versions_and_ciphers::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
 use super::store_files::StoreFiles;
 use super::stream::{SEND_BYTES, TlsStream};
 use super::truststore::Truststore;
 use super::verifier::PeerVerifier;
+use super::versions_and_ciphers::{WallClock, provider, versions};
 use keld_config::{ClientAuth, SslOptions};
 use keld_env::{Env, Stream};
 use rustls::server::danger::ClientCertVerifier;

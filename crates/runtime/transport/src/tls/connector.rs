@@ -4,12 +4,12 @@ mod unverified;
 
 use super::error::{InvalidSecurityConfig, Refused, describe};
 use super::keystore::Keystore;
-use super::versions_and_ciphers::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
 use super::store_files::StoreFiles;
 use super::stream::{SEND_BYTES, TlsStream};
 use super::truststore::Truststore;
 use super::verifier::PeerVerifier;
+use super::versions_and_ciphers::{WallClock, provider, versions};
 use keld_config::SslOptions;
 use keld_env::{Address, Env, Stream};
 use rustls::client::Resumption;

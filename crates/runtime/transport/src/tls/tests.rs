@@ -26,7 +26,8 @@ impl Authority {
     fn new(name: &str) -> Self {
         let random: &'static SystemRandom = Box::leak(Box::new(SystemRandom::new()));
         let request = Request { name, hosts: &[], from_ms: 0, until_ms: UNTIL_MS };
-        let (signer, kept) = certificate_authority::Authority::new(&request, random).expect("an authority");
+        let (signer, kept) =
+            certificate_authority::Authority::new(&request, random).expect("an authority");
         Self { signer, pem: kept.certificate }
     }
 

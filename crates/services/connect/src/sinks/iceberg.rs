@@ -6,11 +6,11 @@
 mod catalog;
 mod compaction;
 mod directory_commit;
+mod postgres_column_types;
 pub(crate) mod rename_column;
 mod rest_catalog;
 mod rest_client;
 mod settings;
-mod postgres_column_types;
 mod storage;
 mod writer;
 
@@ -25,8 +25,8 @@ use keld_schemas::Schema;
 use keld_tables::{Mode, Record, TypeHint, has_partial_key_change};
 use keld_types::{Offset, TopicName, TopicPartition};
 
-use self::settings::{KIND, Settings};
 use self::postgres_column_types::SourceTypes;
+use self::settings::{KIND, Settings};
 use self::writer::{PartitionBuffer, TableWriter};
 use crate::connector_traits::{
     Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,

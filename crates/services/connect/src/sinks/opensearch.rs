@@ -216,7 +216,8 @@ impl OpenSearchSink {
             return Ok(format!("{}\n{document}\n", json!({ "index": target })));
         }
         if document.get("@timestamp").is_none() {
-            document["@timestamp"] = timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
+            document["@timestamp"] =
+                timestamps::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
         }
         Ok(format!("{}\n{document}\n", json!({ "create": target })))
     }

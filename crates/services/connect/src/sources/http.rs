@@ -15,7 +15,9 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use keld_http::unescaped;
-use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, json_request_bodies};
+use keld_pipes::{
+    Event, Item, Kind, LevelScale, Options, Setting, SettingType, json_request_bodies,
+};
 use serde_json::{Map, Value, json};
 
 use crate::connector_traits::{LEVEL_SCALE, Source, SourceContext, SourceFuture};

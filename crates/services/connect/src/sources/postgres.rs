@@ -9,7 +9,6 @@
 //!
 //! Records and the position are written in one transaction. The LSN is confirmed to the server afterwards.
 
-mod system_catalogs;
 mod checkpoint;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
@@ -19,6 +18,7 @@ mod publications;
 mod slot;
 mod snapshot;
 mod stream;
+mod system_catalogs;
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -201,7 +201,8 @@ impl Type {
     /// Converts a value of this type from PostgreSQL's text format to JSON. Returns `None` if the
     /// caller should use the text unchanged as a JSON string.
     pub(crate) fn value(self, text: &str) -> Option<Value> {
-        let count = |text: &str| Some(date_conversion::parse_us(text)?.div_euclid(self.unit_us()).into());
+        let count =
+            |text: &str| Some(date_conversion::parse_us(text)?.div_euclid(self.unit_us()).into());
         match self.id {
             BOOLEAN => Some((text == "t").into()),
             BIGINT | SMALLINT | INTEGER | OID => text.parse::<i64>().ok().map(Value::from),

@@ -5,6 +5,7 @@
 //!
 //! Each scenario prints its record count and the longest time without an acknowledgement.
 
+mod admin_under_load;
 mod cpu_starvation;
 mod crashes;
 mod disk_faults;
@@ -15,7 +16,6 @@ mod links;
 mod mixed_with_kafka;
 mod network_faults;
 mod network_namespaces;
-mod admin_under_load;
 mod paused_nodes;
 mod reassignment_crashes;
 mod rejected_nodes;

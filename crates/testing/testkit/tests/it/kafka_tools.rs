@@ -1,7 +1,7 @@
 //! Kafka's tools and kcat must print the same output against Keld and Apache Kafka.
 
 use crate::support::unique;
-use crate::{command_comparison, cli_doc_tasks};
+use crate::{cli_doc_tasks, command_comparison};
 use keld_testkit::{Broker, NodeOptions, TestNode, ToolOutput, Tools, eventually, setup};
 use std::fs;
 use std::path::Path;

@@ -5,6 +5,8 @@
 
 mod acls;
 mod bad_input;
+#[path = "../../../../keld/tests/it/cli_doc_tasks.rs"]
+mod cli_doc_tasks;
 mod client_codec_matrix;
 mod clients;
 mod cluster;
@@ -19,16 +21,19 @@ mod ecosystem_applications;
 mod fuzz;
 mod kafka_tools;
 mod links;
+#[path = "../../../../../xtask/src/message_schema_format.rs"]
+mod message_schema_format;
 mod migration;
 mod mixed_client_groups;
 mod monitoring;
 mod pipes;
 mod quorum;
+#[allow(dead_code, reason = "the tests of `wire` use more of it")]
+#[path = "../../../../formats/wire/tests/it/random_values.rs"]
+mod random_values;
 mod raw_requests;
 mod registry;
 mod rest_proxy;
-#[path = "../../../../../xtask/src/message_schema_format.rs"]
-mod message_schema_format;
 mod script_replacements;
 mod security;
 #[path = "../../../../formats/wire/tests/it/seeded_random.rs"]
@@ -38,14 +43,9 @@ mod shutdown;
 mod slow_consumers;
 mod streams_groups;
 mod support;
-#[path = "../../../../keld/tests/it/cli_doc_tasks.rs"]
-mod cli_doc_tasks;
 mod telemetry;
 mod tiering;
 mod transactions;
 mod undelete;
 mod upgrade_compatibility;
-#[allow(dead_code, reason = "the tests of `wire` use more of it")]
-#[path = "../../../../formats/wire/tests/it/random_values.rs"]
-mod random_values;
 mod why_command;

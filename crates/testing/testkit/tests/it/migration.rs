@@ -8,10 +8,10 @@ use crate::support::{content, numbered, offsets, produce, read, records, start, 
 use keld_testkit::{Broker, Client, Driver, NodeOptions, TestNode, ask, eventually, now_ms, setup};
 use keld_wire::messages::ApiVersionsRequest;
 use serde_json::{Value, json};
+use simulated_streams_member::Worker;
 use std::fs;
 use std::io::Write as _;
 use std::process::Command;
-use simulated_streams_member::Worker;
 
 /// How a node is stopped before the other implementation, Kafka or Keld, takes over its data
 /// directory.

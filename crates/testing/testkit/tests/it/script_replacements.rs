@@ -6,9 +6,9 @@
 
 use crate::command_comparison;
 use crate::message_schema_format::Message;
+use crate::random_values::{Schema, Shape, Struct, Value, put_varint};
 use crate::seeded_random::Seeded;
 use crate::support::{numbered, start, unique};
-use crate::random_values::{Schema, Shape, Struct, Value, put_varint};
 use bytes::Bytes;
 use keld_record::{BatchBuilder, Compression};
 use keld_testkit::{Broker, Client, NodeOptions, TestNode, ToolOutput, Tools, eventually, setup};

@@ -4,9 +4,9 @@ use clap::Subcommand;
 use keld_env::Env;
 
 use super::{Connect, OutputArgs};
-use keld_ops::shared_arguments::deletes_records;
 use keld_ops::command_error::Outcome;
 use keld_ops::configs::{self, AlterRequest, ConfigDoc};
+use keld_ops::shared_arguments::deletes_records;
 use keld_terminal::output::{OutputFormat, beside, print_list};
 use keld_terminal::stdio::Terminal;
 

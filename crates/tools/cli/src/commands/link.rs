@@ -9,10 +9,10 @@ use keld_links::seconds;
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::input_files;
 use keld_ops::links::{self, LinkDetails, MirrorSelection, NewLink, Promoted, VerifyRequest};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::shell_quote;
-use keld_ops::input_files;
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::stdio::Terminal;
 

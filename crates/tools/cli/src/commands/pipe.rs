@@ -14,10 +14,10 @@ use serde_json::json;
 
 use super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::input_files;
 use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
-use keld_ops::input_files;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
 use keld_terminal::stdio::Terminal;
 

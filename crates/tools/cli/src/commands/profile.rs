@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::OutputArgs;
 use crate::profiles::{self, PRODUCTION};
-use keld_ops::shared_arguments::add_pairs;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files::properties;
+use keld_ops::shared_arguments::add_pairs;
 use keld_terminal::output::ReportTable;
 use keld_terminal::stdio::Terminal;
 

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::embedded_schema_registry::SchemaRegistry;
-use keld_ops::subjects::{self, Format, NewSchema, Reference, RegisteredSchema};
 use keld_ops::input_files;
+use keld_ops::subjects::{self, Format, NewSchema, Reference, RegisteredSchema};
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::stdio::Terminal;
 

@@ -5,8 +5,8 @@ use keld_env::Env;
 use keld_types::{Offset, PartitionIndex, TopicPartition, TransactionalId};
 
 use super::{Connect, OutputArgs, Topics};
-use keld_ops::shared_arguments::topic_name;
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::topic_name;
 use keld_ops::transactions;
 use keld_terminal::output::print_list;
 use keld_terminal::stdio::Terminal;

@@ -9,7 +9,9 @@ use keld_ops::command_error::Failure;
 use keld_ops::delay_diagnosis::{self, WhyRequest};
 use keld_ops::slow_requests;
 
-use crate::endpoint_definition::{Call, Endpoint, Handled, Param, get, option, positional, post, reply};
+use crate::endpoint_definition::{
+    Call, Endpoint, Handled, Param, get, option, positional, post, reply,
+};
 use crate::rebalance::MOVES_STOP;
 
 const WHY: &[Param] = &[positional("name"), option("is", "--is"), option("watch", "--watch")];

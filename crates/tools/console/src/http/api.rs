@@ -12,8 +12,8 @@ use keld_http::access::Rule;
 use super::authentication::SESSION_ENDED;
 use super::{Console, login};
 use crate::api_routes::{self, CallHandler, Handler};
-use crate::handler_dispatch::{Caller, has_dry_run, read_params};
 use crate::cli_connection_option::CommandTarget;
+use crate::handler_dispatch::{Caller, has_dry_run, read_params};
 use crate::http_error::HttpError;
 
 /// The timeout for the web console's read-only requests to brokers. It is short so that a dead

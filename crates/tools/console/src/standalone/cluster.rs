@@ -9,8 +9,8 @@ use futures_util::future::select_ok;
 use keld_client::{Admin, Client, ClientConfig, ClientError, ExternalRegistry};
 use keld_config::Properties;
 use keld_env::{Address, Env, Monotonic};
-use keld_ops::shared_arguments::client_config;
 use keld_ops::command_error::Failure;
+use keld_ops::shared_arguments::client_config;
 use keld_ops::{http_schema_registry, librdkafka_properties};
 use serde::Serialize;
 

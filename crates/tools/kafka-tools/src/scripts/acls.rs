@@ -13,8 +13,8 @@ use keld_security::acl::{
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
 use keld_ops::acls::parse_operation;
-use keld_ops::shared_arguments::{joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to manage acls on kafka.";

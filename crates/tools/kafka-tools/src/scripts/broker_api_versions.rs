@@ -10,8 +10,8 @@ use keld_wire::messages::api_versions_response::ApiVersion;
 use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::options::{OptionSpec, Options, value};
-use keld_ops::shared_arguments::{admin, client_config, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{admin, client_config, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to retrieve broker version information.";

@@ -4,9 +4,9 @@ use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =

@@ -7,9 +7,9 @@ use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::options::{CommandSpec, OptionSpec, Options, ShortOption, flag, value};
 use crate::scripts::connection::admin_by_options;
-use keld_ops::shared_arguments::properties;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::properties;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "The Kafka cluster tool.";

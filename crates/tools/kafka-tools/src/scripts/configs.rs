@@ -14,9 +14,9 @@ pub use self::users::CLIENT_QUOTAS as QUOTAS_OF_CLIENTS;
 use self::users::QuotaTarget;
 pub(super) use self::users::format_java_double;
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, meant, properties, settings, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::{exception, kafka_message};
+use keld_ops::shared_arguments::{admin, client_config, meant, properties, settings, topic_name};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a \

@@ -5,8 +5,8 @@ use keld_config::Properties;
 use keld_env::{Address, Env};
 
 use crate::options::Options;
-use keld_ops::shared_arguments::{admin, client_config};
 use keld_ops::command_error::Failure;
+use keld_ops::shared_arguments::{admin, client_config};
 
 /// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. With
 /// `--bootstrap-controller`, the client connects to the active controller, which handles the

@@ -12,8 +12,8 @@ use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, Top
 pub(super) use self::printer::Printer;
 use super::group_protocol::new_consumer;
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{add_pairs, client_config, number, properties, topic_pattern};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{add_pairs, client_config, number, properties, topic_pattern};
 use keld_ops::shutdown_signal::Stop;
 use keld_terminal::consumer_output::{self, ConsumerOutput};
 use keld_terminal::stdio::Terminal;

@@ -12,8 +12,8 @@ use keld_types::RequiredAcks;
 
 use self::line_parser::LineParser;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
-use keld_ops::shared_arguments::{add_pairs, client_config, number, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{add_pairs, client_config, number, properties, topic_name};
 use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::input::InputRecords;
 use keld_terminal::stdio::Terminal;

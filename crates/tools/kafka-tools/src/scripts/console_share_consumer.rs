@@ -9,8 +9,8 @@ use keld_types::{GroupId, TopicName};
 
 use super::console_consumer::{Printer, printer, warn_deprecated};
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{add_pairs, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{add_pairs, client_config, number, properties};
 use keld_ops::shutdown_signal::Stop;
 use keld_terminal::share_consumer_output::ShareOutput;
 use keld_terminal::stdio::Terminal;

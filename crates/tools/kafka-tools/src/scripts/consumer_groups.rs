@@ -16,9 +16,9 @@ use super::group_options::{
 };
 use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::options::{OptionSpec, Options, maybe, value};
-use keld_ops::shared_arguments::{admin, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::exception;
+use keld_ops::shared_arguments::{admin, client_config, number, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list all consumer groups, describe a \

@@ -9,8 +9,8 @@ use keld_types::base64;
 
 use super::acls::principal;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
-use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =

@@ -7,10 +7,10 @@ use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, value};
-use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::input_files;
+use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =

@@ -10,9 +10,9 @@ use keld_wire::messages::ApiVersionsResponse;
 
 use crate::options::{CommandSpec, OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
-use keld_ops::shared_arguments::{self, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{self, joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool manages feature flags in Kafka.";

@@ -8,9 +8,9 @@ use keld_types::{IsolationLevel, TopicName, TopicPartition};
 use regex::Regex;
 
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, properties, topic_pattern};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{admin, client_config, properties, topic_pattern};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "An interactive shell for getting topic-partition offsets.";

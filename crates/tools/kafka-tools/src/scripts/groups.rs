@@ -4,8 +4,8 @@ use keld_client::GroupListing;
 use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{admin, client_config, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list groups of all types.";

@@ -8,10 +8,10 @@ use keld_types::{ErrorCode, PartitionIndex, TopicPartition};
 use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, joined, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::kafka_error_messages::exception;
 use keld_ops::input_files;
+use keld_ops::kafka_error_messages::exception;
+use keld_ops::shared_arguments::{admin, client_config, joined, properties, topic_name};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool attempts to elect a new leader for a set of topic \

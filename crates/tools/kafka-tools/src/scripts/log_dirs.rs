@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::topics::java_hash_order;
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =

@@ -12,9 +12,9 @@ use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState}
 use super::table_output;
 use crate::options::{CommandSpec, OptionSpec, Options, ShortOption, flag, value};
 use crate::scripts::connection::admin_by_options;
-use keld_ops::shared_arguments::{joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool describes kraft metadata quorum status.";

@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
-use keld_ops::shared_arguments::{joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::input_files;
 use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::replication_throttle;
-use keld_ops::input_files;
+use keld_ops::shared_arguments::{joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";

@@ -12,9 +12,9 @@ use keld_env::Env;
 use keld_types::{BrokerId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use crate::options::{OptionSpec, Options, value};
-use keld_ops::shared_arguments::{admin, client_config, properties, topic_pattern};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{admin, client_config, properties, topic_pattern};
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
 use keld_terminal::stdio::Terminal;

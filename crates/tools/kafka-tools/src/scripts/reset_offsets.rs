@@ -15,9 +15,9 @@ use keld_types::{
 
 use crate::options::Options;
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::input_files;
 use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::time_spec::duration_ms;
-use keld_ops::input_files;
 use keld_terminal::stdio::Terminal;
 
 /// The offsets to which a group is reset, by partition.

@@ -15,9 +15,9 @@ use super::group_options::{
 };
 use super::reset_offsets::{Kind, Plan, Resetter, csv, table};
 use crate::options::{OptionSpec, Options};
-use keld_ops::shared_arguments::{admin, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::{exception, kafka_message};
+use keld_ops::shared_arguments::{admin, client_config, number, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and manage the offsets \

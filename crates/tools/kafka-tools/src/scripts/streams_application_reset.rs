@@ -11,9 +11,9 @@ use regex::Regex;
 
 use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS};
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{DEFAULT_BOOTSTRAP, admin, client_config, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::{exception, kafka_message};
+use keld_ops::shared_arguments::{DEFAULT_BOOTSTRAP, admin, client_config, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch. \

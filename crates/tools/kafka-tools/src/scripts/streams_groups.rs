@@ -16,9 +16,9 @@ use super::delete_offsets::delete_offsets;
 use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, parse_states, with};
 use super::reset_offsets::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, number, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::{exception, kafka_message};
+use keld_ops::shared_arguments::{admin, client_config, number, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and manage the offsets \

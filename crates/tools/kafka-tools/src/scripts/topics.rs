@@ -10,9 +10,11 @@ use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 
 use crate::options::{OptionSpec, Options, flag, value};
-use keld_ops::shared_arguments::{admin, client_config, meant, properties, topic_name, topic_pattern};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{
+    admin, client_config, meant, properties, topic_name, topic_pattern,
+};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to create, delete, describe, or change a topic.";

@@ -12,10 +12,10 @@ use keld_types::{
 
 use super::table_output;
 use crate::options::{CommandSpec, OptionSpec, Options, ShortOption, value};
-use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::hanging_transactions;
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{admin, client_config, joined, properties};
 use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool is used to analyze the transactional state of \

@@ -10,9 +10,9 @@ use super::file_names::{self, DeclarationFile};
 use super::prunable_resources::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
-use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::input_files::properties;
+use crate::shared_arguments::topic_name;
 
 /// The cluster state that a directory of files declares for `keld apply`. A field is `None` if the
 /// directory does not declare that resource type, which is then left unmanaged.

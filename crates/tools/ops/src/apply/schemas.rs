@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use super::file_names;
 use crate::command_error::{Failure, Outcome};
 use crate::embedded_schema_registry::{RegistryRefusal, SchemaRegistry, ask};
-use crate::subjects::{Format, may_follow};
 use crate::input_files;
+use crate::subjects::{Format, may_follow};
 
 /// A Schema Registry subject's desired state, as its files declare it for `keld apply`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -19,11 +19,11 @@ use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::batch_writer::{BatchWriter, PartitionCursor};
-use crate::shared_arguments::topic_name;
 use crate::backup_format::{Contents, SavedTopic, survey};
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::shared_arguments::topic_name;
 use crate::text_formatting::{grouped_plural, plural};
 
 /// The topic config that a restore sets only after loading the records, because `LogAppendTime`

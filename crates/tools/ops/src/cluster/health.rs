@@ -5,8 +5,8 @@
 mod active_checks;
 mod balance;
 mod certificates;
-mod dead_letters;
 mod check_timeout;
+mod dead_letters;
 mod disks;
 mod finding;
 mod lag;

@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::state_snapshot::sizes;
 use crate::command_error::Failure;
-use crate::shared_reports::Done;
 use crate::kafka_error_messages::kafka_message;
 use crate::replication_throttle;
+use crate::shared_reports::Done;
 use crate::text_formatting::plural;
 
 /// The message for a cluster without ongoing reassignments.

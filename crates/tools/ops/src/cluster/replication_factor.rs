@@ -6,8 +6,8 @@ use std::num::{NonZeroU64, NonZeroUsize};
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_types::{BrokerId, TopicName};
 
-use super::drained_and_demoted::BrokerMarks;
 use super::drain_and_rebalance::{ReassignmentPlan, ongoing_moves};
+use super::drained_and_demoted::BrokerMarks;
 use super::placement_plan::{self, Layout, Move, ResizeError};
 use crate::command_error::Failure;
 use crate::text_formatting::human_bytes;

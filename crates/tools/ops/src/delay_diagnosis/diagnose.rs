@@ -8,8 +8,8 @@ use keld_types::TopicPartition;
 
 use super::cause::Cause;
 use super::hot_keys::HotKey;
-use super::metric_history::Histories;
 use super::live_sampling::{Samples, topic_partition};
+use super::metric_history::Histories;
 use crate::groups::OpenTransaction;
 use crate::text_formatting::{plural, shell_arguments};
 

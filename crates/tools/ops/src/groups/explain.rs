@@ -19,9 +19,9 @@
 //! | the group has a backlog, and the produce rate exceeds the consume rate | `slow` |
 
 mod diagnose;
+mod message_fragments;
 mod pending_offsets;
 mod stalls;
-mod message_fragments;
 
 #[cfg(test)]
 mod tests;

@@ -11,9 +11,9 @@ use keld_types::TopicName;
 use serde::Serialize;
 
 use super::read_link_state::{self, all_brokers};
-use crate::shared_arguments::{admin, java_client_config};
 use crate::command_error::Failure;
 use crate::jaas_config::{self, KERBEROS_PROPERTIES};
+use crate::shared_arguments::{admin, java_client_config};
 
 /// How long creating a cluster link waits for its first mirror topics to appear.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);

@@ -30,8 +30,11 @@ pub struct LinkSummary {
 pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
     let mut summaries = Vec::new();
     let links = read_link_state::links(admin).await?;
-    let mirrors =
-        if links.is_empty() { read_link_state::Mirrors::new() } else { read_link_state::mirrors(admin).await? };
+    let mirrors = if links.is_empty() {
+        read_link_state::Mirrors::new()
+    } else {
+        read_link_state::mirrors(admin).await?
+    };
     for (name, options) in links {
         let status = read_link_state::status(admin, &name, &mirrors).await?;
         let lag = status.lag();
@@ -55,8 +58,11 @@ pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
 /// Returns the name and status of every cluster link.
 pub(crate) async fn statuses(admin: &Admin) -> Result<Vec<(String, LinkStatus)>, Failure> {
     let links = read_link_state::links(admin).await?;
-    let mirrors =
-        if links.is_empty() { read_link_state::Mirrors::new() } else { read_link_state::mirrors(admin).await? };
+    let mirrors = if links.is_empty() {
+        read_link_state::Mirrors::new()
+    } else {
+        read_link_state::mirrors(admin).await?
+    };
     let mut statuses = Vec::new();
     for name in links.into_keys() {
         let status = read_link_state::status(admin, &name, &mirrors).await?;
@@ -152,7 +158,8 @@ struct MirrorPartition {
 /// Describes the state and mirroring lag of the cluster link `name`.
 pub async fn describe(admin: &Admin, name: &str) -> Result<LinkDetails, Failure> {
     let mut options = read_link_state::link(admin, name).await?;
-    let status = read_link_state::status(admin, name, &read_link_state::mirrors(admin).await?).await?;
+    let status =
+        read_link_state::status(admin, name, &read_link_state::mirrors(admin).await?).await?;
     let partitions = status.partitions().map(|it| MirrorPartition {
         topic: it.topic.clone(),
         partition: it.index,

@@ -55,8 +55,9 @@ impl FailbackPlan {
             (MIRROR_LINK.to_owned(), ConfigOperation::Set(link.clone())),
             (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
         ];
-        let changes =
-            topics.iter().map(|name| (read_link_state::topic_resource(name.as_str()), marks.clone()));
+        let changes = topics
+            .iter()
+            .map(|name| (read_link_state::topic_resource(name.as_str()), marks.clone()));
         alter(admin, &changes.collect()).await?;
         Ok(Done::new(format!(
             "mirroring {names} from {link}; records that the source lacks are truncated"
@@ -127,7 +128,9 @@ async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History
     let deadline = clock.monotonic() + RETRY_TIMEOUT;
     loop {
         let mut verdicts: BTreeMap<i32, History> = BTreeMap::new();
-        for (_, response) in read_link_state::query_brokers(admin, &request, COMPARE_TIMEOUT).await? {
+        for (_, response) in
+            read_link_state::query_brokers(admin, &request, COMPARE_TIMEOUT).await?
+        {
             if let Ok(Some(LinkResponse::History(of_broker))) = response {
                 verdicts.extend(of_broker);
             }

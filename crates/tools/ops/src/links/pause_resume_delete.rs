@@ -7,8 +7,8 @@ use keld_config::link_option;
 
 use super::read_link_state::{self, all_brokers};
 use crate::command_error::{Failure, Outcome};
-use crate::shared_reports::Done;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_reports::Done;
 use crate::text_formatting::shell_quote;
 
 pub(super) type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;

@@ -197,8 +197,10 @@ async fn make_writable(
 ) -> Result<Promoted, Failure> {
     if !target.dry_run {
         let removals = MIRROR_OPTIONS.map(|name| (name.to_owned(), ConfigOperation::Delete));
-        let changes: Changes =
-            topics.iter().map(|name| (read_link_state::topic_resource(name), removals.to_vec())).collect();
+        let changes: Changes = topics
+            .iter()
+            .map(|name| (read_link_state::topic_resource(name), removals.to_vec()))
+            .collect();
         alter(admin, &changes).await?;
     }
     let topics = topics.iter().map(|name| {

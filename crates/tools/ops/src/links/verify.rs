@@ -15,8 +15,8 @@ use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartiti
 use serde::Serialize;
 
 use super::read_link_state;
-use crate::shared_arguments::{admin, java_client_config};
 use crate::command_error::Failure;
+use crate::shared_arguments::{admin, java_client_config};
 use crate::text_formatting::plural;
 
 /// The maximum number of partitions compared concurrently.
@@ -139,7 +139,8 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
         )
     });
     let failure = (!incomplete.is_empty()).then(|| {
-        Failure::failed(incomplete.join("; ")).with_hint(read_link_state::describe_hint(&verify.link))
+        Failure::failed(incomplete.join("; "))
+            .with_hint(read_link_state::describe_hint(&verify.link))
     });
     Ok(Verification { warnings: warnings.collect(), partitions, failure })
 }

@@ -15,9 +15,9 @@ use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
 use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
-use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::search::{ScannedFetch, Search, scan_range};
+use crate::shared_arguments::topic_name;
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};
 use crate::time_spec::{self, TimeSpec};
 

@@ -8,9 +8,9 @@ use keld_client::{Admin, Client, Consumer, ConsumerConfig, OffsetSpec};
 use keld_types::Offset;
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
-use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::search::Search;
+use crate::shared_arguments::topic_name;
 use crate::start_positions::{decode_cursor, encode_cursor, partitions};
 
 /// How long a live tail of a topic collects arriving records before it returns them together.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use keld_client::{Client, Producer, ProducerConfig};
 use serde::Serialize;
 
-use crate::shared_arguments::topic_name;
 use crate::command_error::Failure;
 use crate::json_record;
 use crate::schema_serde::{Schemas, ValueFormat};
+use crate::shared_arguments::topic_name;
 
 /// Selects whether a record's key and value are encoded from JSON with the latest schema of their
 /// Schema Registry subject.

@@ -130,7 +130,8 @@ impl Restore<'_> {
     }
 
     async fn create_topics(&self, validate_only: bool) -> Outcome {
-        let brokers = i16::try_from(catalog_queries::brokers(self.admin).await?.len()).unwrap_or(i16::MAX);
+        let brokers =
+            i16::try_from(catalog_queries::brokers(self.admin).await?.len()).unwrap_or(i16::MAX);
         let absent = self.plan.topics.iter().filter(|topic| topic.target == Target::Absent);
         let topics: Vec<NewTopic> = absent
             .map(|topic| {
@@ -174,7 +175,8 @@ impl Restore<'_> {
         monitor.start_phase();
         loop {
             let (mut unreported, mut done) = (all.clone(), 0);
-            for status in catalog_queries::adoptions(self.admin, std::mem::take(&mut retry)).await? {
+            for status in catalog_queries::adoptions(self.admin, std::mem::take(&mut retry)).await?
+            {
                 if !unreported.remove(&(status.topic.clone(), status.partition)) {
                     continue;
                 }

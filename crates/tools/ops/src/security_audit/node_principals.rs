@@ -13,9 +13,9 @@ use keld_security::{jks, pem, pkcs12};
 use keld_types::Principal;
 
 use super::rules::{Finding, Level};
+use crate::input_files;
 use crate::shared_arguments::joined;
 use crate::text_formatting::properties_value;
-use crate::input_files;
 
 /// Reports each inter-broker or controller listener on which the nodes' own principal is not a
 /// super user. `given` holds the raw properties from which `config` was parsed.
@@ -112,7 +112,8 @@ fn principal(
 /// that `KAFKA_OPTS` names.
 fn jaas_file_entry(listener: &ListenerName, mechanism: &str) -> Option<String> {
     let (options, home) = (std::env::var("KAFKA_OPTS").ok()?, std::env::var("HOME").ok());
-    let sections = JaasSections::parse(&input_files::text(jvm_path(&options, JAAS_PROPERTY)?).ok()?);
+    let sections =
+        JaasSections::parse(&input_files::text(jvm_path(&options, JAAS_PROPERTY)?).ok()?);
     let properties = JvmProperties { options: &options, home: home.as_deref() };
     sections
         .server_entry(listener.as_str(), LoginModule::of_mechanism(mechanism), properties)

@@ -7,10 +7,10 @@ use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition}
 use serde::Serialize;
 
 use super::tiering::{self, TieredPartition};
-use crate::shared_arguments::{meant, topic_name};
 use crate::command_error::Failure;
-use crate::shared_reports::{Done, Partial};
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_arguments::{meant, topic_name};
+use crate::shared_reports::{Done, Partial};
 use crate::text_formatting::plural;
 
 /// The config source of a topic-level override in `DescribeConfigs`.

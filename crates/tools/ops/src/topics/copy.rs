@@ -15,9 +15,9 @@ use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
 use crate::backup::load_archive::{self, TIMESTAMP_TYPE, set_timestamp_type};
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
-use crate::shared_reports::Done;
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::shared_reports::Done;
 use crate::text_formatting::{grouped_plural, plural};
 
 type Ends = BTreeMap<TopicPartition, i64>;

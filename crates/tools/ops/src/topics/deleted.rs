@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::basic_operations::{self, DeletedTopic};
 use crate::command_error::{Failure, Outcome};
-use crate::shared_reports::Partial;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_reports::Partial;
 
 /// How many topic IDs from earlier purges stay in the cluster's list of purged topics. A broker
 /// that was down during a purge learns of it from that list.

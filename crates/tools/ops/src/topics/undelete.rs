@@ -22,9 +22,9 @@ use self::plan::Source;
 use self::topic_id_agreement::agreed_id;
 use super::deleted::{self, BrokerResponses, KeptTopic};
 use crate::command_error::{Failure, Outcome};
-use crate::shared_reports::Partial;
 use crate::hanging_transactions;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_reports::Partial;
 use crate::text_formatting::{plural, shell_quote};
 
 /// The deleted topic to bring back.

@@ -20,9 +20,9 @@ use super::fetch::{PollLimits, TIMEOUT_DEFAULT};
 use crate::embedded_format::Format;
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Scalar, Timestamp};
-use crate::topic_lookup;
 use crate::password_revocation::is_revoked;
 use crate::request::{Request, no_content, ok, percent_encode};
+use crate::topic_lookup;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 

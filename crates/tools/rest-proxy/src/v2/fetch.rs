@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use crate::embedded_format::{Embedded, Format};
 use crate::error::{RestError, Result};
-use crate::topic_lookup;
 use crate::request::{Request, ok};
 use crate::schemas::SchemaCache;
+use crate::topic_lookup;
 
 /// The default time for which a fetch waits for records.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);

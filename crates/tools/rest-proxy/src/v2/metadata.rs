@@ -7,8 +7,8 @@ use keld_client::{ConfigResource, ConfigResourceType, PartitionDescription};
 use serde::Serialize;
 
 use crate::error::Result;
-use crate::topic_lookup;
 use crate::request::{Request, ok};
+use crate::topic_lookup;
 
 #[derive(Serialize)]
 struct BrokerList {

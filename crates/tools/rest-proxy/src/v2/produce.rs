@@ -14,10 +14,10 @@ use serde_json::value::RawValue;
 use crate::embedded_format::{Format, decode_base64};
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Object, compact, present};
-use crate::topic_lookup;
 use crate::producer::send;
 use crate::request::{Request, ok};
 use crate::schemas::Serializer;
+use crate::topic_lookup;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -8,8 +8,8 @@ use serde::Serialize;
 use super::cluster;
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
-use crate::topic_lookup;
 use crate::request::{Request, ok};
+use crate::topic_lookup;
 
 /// The fields that identify a partition in a response.
 #[derive(Serialize)]
@@ -131,7 +131,11 @@ pub(crate) async fn list(request: &Request) -> Result<Response> {
 
 pub(crate) async fn get(request: &Request) -> Result<Response> {
     let id = request.partition()?;
-    ok(partition_resource(request, &id.topic, &topic_lookup::partition(&request.admin(), &id).await?))
+    ok(partition_resource(
+        request,
+        &id.topic,
+        &topic_lookup::partition(&request.admin(), &id).await?,
+    ))
 }
 
 pub(crate) async fn offsets(request: &Request) -> Result<Response> {
@@ -139,7 +143,8 @@ pub(crate) async fn offsets(request: &Request) -> Result<Response> {
         return Err(RestError::bad_request("`offset_type` must be earliest_and_latest"));
     }
     let id = request.partition()?;
-    let (earliest_offset, latest_offset) = topic_lookup::offset_range(&request.admin(), &id).await?;
+    let (earliest_offset, latest_offset) =
+        topic_lookup::offset_range(&request.admin(), &id).await?;
     let fields = Offsets { id: (&id).into(), earliest_offset, latest_offset };
     let location = Location::partition(request, &id).singleton("offset");
     ok(location.resource("KafkaPartitionWithOffsets", fields))

@@ -17,7 +17,7 @@ use crate::embedded_format::decode_base64;
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Object, Timestamp};
 use crate::request::Request;
-use crate::{topic_lookup, producer};
+use crate::{producer, topic_lookup};
 
 /// A record in a v3 REST produce request. Unknown fields are an error. If they were ignored, a
 /// payload that the client forgot to wrap in `value` would be produced as a tombstone.

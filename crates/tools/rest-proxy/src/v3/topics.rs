@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::response_envelope::{Link, Location, Resource};
 use crate::error::{RestError, Result};
 use crate::json::{Integer, Scalar};
-use crate::topic_lookup;
 use crate::request::{Request, no_content, ok};
+use crate::topic_lookup;
 
 #[derive(Serialize)]
 struct Topic {

@@ -5,8 +5,8 @@
 //! metadata log's.
 
 mod deleted_topics;
-mod opening;
 pub(crate) mod directory_selection;
+mod opening;
 mod undelete_state;
 
 pub use opening::LogsError;

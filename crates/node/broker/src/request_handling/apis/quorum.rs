@@ -1,8 +1,8 @@
 //! Controller APIs: Raft messages, voter changes and requests from brokers to the controller.
 
-pub(crate) mod node_requests;
 pub(crate) mod describe_quorum;
 pub(crate) mod envelope;
+pub(crate) mod node_requests;
 pub(crate) mod raft_rpcs;
 pub(crate) mod raft_voters;
 

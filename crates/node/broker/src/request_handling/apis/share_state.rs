@@ -2,8 +2,8 @@
 //! WriteShareGroupState, DeleteShareGroupState and ReadShareGroupStateSummary.
 
 use crate::coordinators::share_state::{ShareStates, StateApi};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use std::sync::Arc;
 
 pub(crate) fn handle<R: StateApi + 'static>(

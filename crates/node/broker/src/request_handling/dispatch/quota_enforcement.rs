@@ -5,11 +5,11 @@
 
 use super::quota_cache::QuotaCache;
 use super::{Dispatch, ParsedRequest};
-use crate::network::request_context::RequestContext;
 use crate::network::quotas::{
     ClientIdentity, QuotaDelay, QuotaKind, QuotaSubject, Quotas, SampledRequest,
 };
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::RequestMetrics;
 use crate::security::authorizer::RequiredAcl;
 use bytes::Bytes;

@@ -3,9 +3,9 @@
 //! A forwarded request is logged by the broker that received it, which knows the client. Only the
 //! controller knows the old values, so it returns an [`AuditReport`] to that broker.
 
-use super::request_changes::Changes;
 use super::event::{Caller, Event};
 use super::log::AuditLog;
+use super::request_changes::Changes;
 use bytes::Bytes;
 use keld_metadata::ClusterImage;
 use keld_types::Principal;

@@ -2,9 +2,9 @@
 
 mod http_events;
 
-use super::request_changes::is_change;
 use super::event::{Caller, Event};
 use super::queue::{AuditBatch, AuditDestination, AuditQueue};
+use super::request_changes::is_change;
 use crate::common::node_context::NodeContext;
 use bytes::Bytes;
 use keld_config::AuditConfig;

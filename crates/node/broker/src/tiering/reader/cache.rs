@@ -5,9 +5,9 @@
 //! store.
 
 use super::chunk::Chunk;
+use super::chunk_layout::Layout;
 use super::download::{Downloader, Span, cache_directories, has_space};
 use super::error::{Blocked, ReadFault, Wakeup};
-use super::chunk_layout::Layout;
 use super::lru_map::{Capacity, Slot, SlotState, Slots};
 use crate::common::node_context::NodeContext;
 use crate::tiering::shared_handles::RemoteStorage;

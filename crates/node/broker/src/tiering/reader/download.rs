@@ -4,8 +4,8 @@
 //! cached.
 
 use super::chunk::{BatchTable, Chunk, ChunkData};
-use super::error::ReadFault;
 use super::chunk_layout::Layout;
+use super::error::ReadFault;
 use super::local_store_reads;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;

@@ -3,9 +3,9 @@
 
 use super::cache::{CacheStats, RemoteCache};
 use super::chunk::{Chunk, ChunkError};
+use super::chunk_layout::Layout;
 use super::download::Span;
 use super::error::{Blocked, Deferred, ReadFault, RemoteError};
-use super::chunk_layout::Layout;
 use super::recent_reads::RecentReads;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;

@@ -7,9 +7,9 @@ use keld_env::Env;
 use keld_pipes::postgres::{identifier, literal};
 use keld_transport::timer;
 
-use super::system_catalogs;
 use super::checkpoint::StoredState;
 use super::slot::{OwnerLabel, ServerIdentity, Slot, companion_name, default_name};
+use super::system_catalogs;
 use crate::postgres::{PgConfig, PgConnection, sqlstate};
 use crate::source_offsets;
 

@@ -12,8 +12,8 @@
 
 use keld_pipes::postgres::{literal, quoted};
 
-use super::system_catalogs::HAS_IDENTITY;
 use super::slot::companion_name;
+use super::system_catalogs::HAS_IDENTITY;
 use crate::postgres::PgConnection;
 
 /// The DDL command tags on which the pipe's event trigger fires: commands that can create a table,

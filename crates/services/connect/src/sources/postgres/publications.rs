@@ -16,10 +16,10 @@ use std::time::Duration;
 use keld_pipes::postgres::{literal, quoted};
 use keld_transport::timer;
 
-use super::system_catalogs::{self, HAS_IDENTITY, Publication, PublishedTable};
 use super::checkpoint::Checkpoint;
 use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
+use super::system_catalogs::{self, HAS_IDENTITY, Publication, PublishedTable};
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
 /// The polling interval while waiting for older PostgreSQL transactions to end. The source waits
@@ -281,7 +281,8 @@ impl Publications {
         warnings: &mut Vec<String>,
     ) -> Result<Vec<PublishedTable>, String> {
         // A named table may have been dropped and created again.
-        for name in system_catalogs::unpublished(control, inserts, &self.configured_names()).await? {
+        for name in system_catalogs::unpublished(control, inserts, &self.configured_names()).await?
+        {
             let exists = format!("SELECT to_regclass({}) IS NOT NULL", literal(&name));
             let add = format!("ALTER PUBLICATION {} ADD TABLE {name}", quoted(inserts));
             let added = match control.value(&exists).await? == "t" {

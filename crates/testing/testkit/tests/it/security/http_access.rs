@@ -1,7 +1,7 @@
 //! Authentication, ACLs and the audit log of the HTTP endpoints.
 
-mod route_permissions;
 mod node;
+mod route_permissions;
 
 use super::fixture::{PASSWORD, keld};
 use keld_testkit::{eventually, now_ms, setup};

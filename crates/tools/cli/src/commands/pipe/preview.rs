@@ -9,8 +9,8 @@ use keld_pipes::{Classes, LookupTables, Pipe};
 
 use super::super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::pipes::{Pipes, Trace, TraceStep, trace};
 use keld_ops::input_files;
+use keld_ops::pipes::{Pipes, Trace, TraceStep, trace};
 use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 

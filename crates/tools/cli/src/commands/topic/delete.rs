@@ -2,8 +2,8 @@
 
 use clap::Args;
 use keld_env::Env;
-use keld_ops::shared_arguments::topic_name;
 use keld_ops::command_error::Outcome;
+use keld_ops::shared_arguments::topic_name;
 use keld_ops::text_formatting::{grouped_plural, plural};
 use keld_ops::topics::undelete::{self, UndeleteRequest};
 use keld_ops::topics::{self, deleted};

@@ -8,8 +8,8 @@ use keld_types::GroupId;
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::scripts::{apply_settings, new_consumer};
-use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name, topic_pattern};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name, topic_pattern};
 use keld_ops::time_spec;
 use keld_terminal::stdio::Terminal;
 

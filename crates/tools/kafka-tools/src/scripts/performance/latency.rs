@@ -13,10 +13,10 @@ use keld_types::TopicPartition;
 
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
-use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::load_generator::{LoadResult, RandomPayload};
+use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_terminal::stdio::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str = "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.";

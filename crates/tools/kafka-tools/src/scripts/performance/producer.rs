@@ -10,10 +10,10 @@ use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::producer_config;
-use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::unescape;
 use keld_ops::load_generator::{Load, LoadRecorder, LoadResult, RandomPayload, produce};
+use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name};
 use keld_terminal::stdio::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =

@@ -10,8 +10,8 @@ use keld_types::GroupId;
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::scripts::apply_share_settings;
-use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::{add_pairs, client_config, properties, topic_name};
 use keld_ops::time_spec;
 use keld_terminal::stdio::Terminal;
 

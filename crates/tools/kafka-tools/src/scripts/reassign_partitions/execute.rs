@@ -10,10 +10,10 @@ use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use super::json_files::{Plan, Replica};
 use super::verify::{DirectoryMove, directory_moves};
 use super::{Replicas, as_json, clear_throttles, describe_replica_dirs, failure_lines, replicas};
-use keld_ops::shared_arguments::joined;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
 use keld_ops::replication_throttle;
+use keld_ops::shared_arguments::joined;
 use keld_terminal::stdio::Terminal;
 
 /// The default timeout for starting log directory moves.

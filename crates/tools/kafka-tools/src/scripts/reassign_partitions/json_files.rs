@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
-use keld_ops::shared_arguments::{joined, topic_name};
 use keld_ops::command_error::Failure;
+use keld_ops::shared_arguments::{joined, topic_name};
 
 /// The value in a reassignment file's `log_dirs` list that lets the broker choose any log
 /// directory.

@@ -7,8 +7,8 @@ use keld_types::{BrokerId, TopicName, TopicPartition};
 
 use super::json_files::{Plan, Replica};
 use super::{clear_throttles, replicas};
-use keld_ops::shared_arguments::joined;
 use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shared_arguments::joined;
 use keld_terminal::stdio::Terminal;
 
 /// The state of a replica's move to a log directory.

@@ -11,8 +11,8 @@ use serde_json::json;
 use super::print_event;
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
-use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_ops::command_error::Outcome;
+use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_ops::shutdown_signal::Stop;
 use keld_terminal::stdio::Terminal;
 

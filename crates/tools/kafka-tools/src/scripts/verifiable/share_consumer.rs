@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use super::{partition_json, print_event, record_data};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_share_settings;
-use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_error_messages::kafka_message;
+use keld_ops::shared_arguments::{client_config, properties, topic_name};
 use keld_ops::shutdown_signal::Stop;
 use keld_terminal::stdio::Terminal;
 

@@ -21,9 +21,9 @@ use crate::cluster::drained_and_demoted::alter_defaults;
 use crate::cluster::placement_plan::Space;
 use crate::cluster::state_snapshot;
 use crate::command_error::Failure;
-use crate::shared_reports::Done;
 use crate::diagnostics;
 use crate::kafka_error_messages::kafka_message;
+use crate::shared_reports::Done;
 
 /// The pseudo-config name for which `DescribeConfigs` returns the [`BalancerStatus`].
 pub const STATUS_REPORT: &str = "keld.balancer.report.status";

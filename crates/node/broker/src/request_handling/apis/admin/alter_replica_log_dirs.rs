@@ -3,8 +3,8 @@
 use super::AdminApi;
 use super::describe_log_dirs::absolute;
 use crate::common::error_codes::missing_partition_code;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::Str;
 use keld_wire::messages::alter_replica_log_dirs_response::{

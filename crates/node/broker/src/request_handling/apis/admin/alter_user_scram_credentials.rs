@@ -1,8 +1,8 @@
 //! AlterUserScramCredentials: submitted to the controller.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;

@@ -3,8 +3,8 @@
 //! These APIs reject unauthenticated clients and clients that authenticated with a token.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use bytes::Bytes;
 use keld_config::Secret;
 use keld_controller::{Command, Reply as ControllerReply, Token, TokenCommand};

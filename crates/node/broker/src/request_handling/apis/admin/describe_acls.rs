@@ -1,8 +1,8 @@
 //! DescribeAcls: lists the ACLs that match a filter.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_security::acl::{Acl, AclFilter};
 use keld_types::ErrorCode;
 use keld_wire::messages::describe_acls_response::{AclDescription, DescribeAclsResource};

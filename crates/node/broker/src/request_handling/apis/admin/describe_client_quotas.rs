@@ -1,8 +1,8 @@
 //! DescribeClientQuotas: lists the quotas that match a filter.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_metadata::QuotaEntity;
 use keld_types::ErrorCode;
 use keld_wire::messages::describe_client_quotas_request::ComponentData;

@@ -2,8 +2,8 @@
 
 use super::AdminApi;
 use crate::common::error_codes::INVALID_REQUEST;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{

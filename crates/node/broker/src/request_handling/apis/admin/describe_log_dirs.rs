@@ -2,8 +2,8 @@
 
 use super::AdminApi;
 use crate::data_plane::replicas::logs::LogDir;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_env::DiskSpace;
 use keld_types::{ErrorCode, TopicName, TopicPartition};
 use keld_wire::Str;

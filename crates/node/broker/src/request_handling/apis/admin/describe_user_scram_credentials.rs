@@ -1,8 +1,8 @@
 //! DescribeUserScramCredentials: the SCRAM mechanisms and iteration counts of users.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::ErrorCode;
 use keld_wire::Str;
 use keld_wire::messages::describe_user_scram_credentials_response::{

@@ -1,8 +1,8 @@
 //! ListConfigResources: lists the resources that have or can have configs.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_metadata::{ClusterImage, ConfigResourceType};
 use keld_types::ErrorCode;
 use keld_wire::Str;

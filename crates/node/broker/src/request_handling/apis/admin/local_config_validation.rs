@@ -4,8 +4,8 @@
 //! The controller cannot do that: it has neither this node's `server.properties` nor its keystores.
 
 use crate::common::node_context::NodeContext;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::ResponseEdit;
+use crate::network::request_context::RequestContext;
 use crate::security::{keystore_placeholders, keystore_validation};
 use bytes::Bytes;
 use keld_config::{NodeConfig, is_store_option};

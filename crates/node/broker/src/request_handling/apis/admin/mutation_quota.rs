@@ -1,8 +1,8 @@
 //! Enforces the controller mutation quota on topic changes.
 
 use super::AdminApi;
-use crate::network::request_context::RequestContext;
 use crate::network::quotas::ClientIdentity;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::authorization::repeated;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! UnregisterController: submitted to the controller.
 
 use super::{AdminApi, done};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_controller::Command;
 use keld_types::BrokerId;
 use keld_wire::messages::{UnregisterControllerRequest, UnregisterControllerResponse};

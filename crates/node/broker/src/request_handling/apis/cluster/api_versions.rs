@@ -3,8 +3,8 @@
 use super::ClusterApi;
 use super::get_telemetry_subscriptions::client;
 use super::telemetry::is_offered;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_metadata::{ClusterImage, Feature, MetadataVersion};
 use keld_net::{ClientSoftware, Session};
 use keld_types::{ErrorCode, Uuid};

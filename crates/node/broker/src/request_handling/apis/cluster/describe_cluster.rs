@@ -2,8 +2,8 @@
 
 use super::ClusterApi;
 use crate::common::cluster_view::{CLUSTER_OPERATIONS, ClusterView};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::{BrokerId, ErrorCode};
 use keld_wire::Str;
 use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;

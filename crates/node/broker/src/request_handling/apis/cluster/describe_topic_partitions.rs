@@ -2,8 +2,8 @@
 
 use super::ClusterApi;
 use crate::common::cluster_view::{ClusterView, TOPIC_OPERATIONS, plain_ids};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_metadata::TopicImage;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::Str;

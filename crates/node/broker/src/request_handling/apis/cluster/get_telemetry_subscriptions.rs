@@ -2,8 +2,8 @@
 
 use super::ClusterApi;
 use super::telemetry::{ACCEPTED_COMPRESSION, Client};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::Uuid;
 use keld_wire::Str;
 use keld_wire::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};

@@ -5,8 +5,8 @@
 //! audit log. It must also be a super user, so the switch never gains a permission.
 
 use super::ClusterApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_net::Session;
 use keld_security::sasl::constant_time_eq;
 use keld_transport::impersonation::{Impersonation, confirmation};

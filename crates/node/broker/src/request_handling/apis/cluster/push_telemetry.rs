@@ -3,8 +3,8 @@
 use super::ClusterApi;
 use super::get_telemetry_subscriptions::client;
 use super::telemetry::Push;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_wire::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use std::sync::Arc;
 

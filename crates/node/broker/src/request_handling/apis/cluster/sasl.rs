@@ -2,8 +2,8 @@
 //! no authentication. The actual SASL exchange is in `crate::security::authentication`.
 
 use super::ClusterApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::ErrorCode;
 use keld_wire::Str;
 use keld_wire::messages::{

@@ -2,8 +2,8 @@
 
 use super::GroupsApi;
 use super::share_coordinator_calls::{begin, confirmed, decide, run_detached};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::ShareGroupResponse;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Str;

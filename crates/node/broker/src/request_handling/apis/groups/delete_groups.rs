@@ -3,8 +3,8 @@
 use super::GroupsApi;
 use super::share_coordinator_calls::{delete_group, run_detached};
 use crate::coordinators::coordinator_runtime::ShardReply;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::{ErrorCode, PartitionIndex};
 use keld_wire::Str;

@@ -2,8 +2,8 @@
 
 use super::GroupsApi;
 use super::share_coordinator_calls::{confirmed, decide, delete, run_detached};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::ShareGroupResponse;
 use keld_types::ErrorCode;
 use keld_wire::Str;

@@ -1,8 +1,8 @@
 //! DescribeGroups: classic groups with their members.
 
 use super::GroupsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_wire::messages::describe_groups_response::DescribedGroup;
 use keld_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use std::sync::Arc;

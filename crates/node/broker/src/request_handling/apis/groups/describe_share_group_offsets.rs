@@ -2,8 +2,8 @@
 
 use super::GroupsApi;
 use crate::coordinators::share_state::StateApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use futures_util::future::join_all;
 use keld_coordinator::ShareStateResult;
 use keld_types::{

@@ -5,8 +5,8 @@
 use super::GroupsApi;
 use crate::common::error_codes::INVALID_REQUEST;
 use crate::controller_client::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::{ErrorCode, TopicName, Uuid};
 use keld_wire::Str;
 use keld_wire::messages::find_coordinator_response::Coordinator;

@@ -1,8 +1,8 @@
 //! Heartbeat of a classic group.
 
 use super::GroupsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 
 use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::ShardReply;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::ErrorCode;
 use keld_wire::messages::leave_group_request::MemberIdentity;

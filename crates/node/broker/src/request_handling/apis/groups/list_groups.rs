@@ -1,8 +1,8 @@
 //! ListGroups: the groups whose coordinator is this node.
 
 use super::GroupsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_wire::messages::{ListGroupsRequest, ListGroupsResponse};
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 
 use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName};

@@ -2,8 +2,8 @@
 
 use super::GroupsApi;
 use super::describe_groups::ALL_OPERATIONS;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_wire::messages::share_group_describe_response::DescribedGroup;
 use keld_wire::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use std::sync::Arc;

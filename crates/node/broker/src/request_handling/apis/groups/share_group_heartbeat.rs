@@ -3,8 +3,8 @@
 use super::GroupsApi;
 use super::share_coordinator_calls::{begin, confirmed, decide, run_detached};
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::{Reply as GroupReply, ShareGroupResponse};
 use keld_types::ErrorCode;
 use keld_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};

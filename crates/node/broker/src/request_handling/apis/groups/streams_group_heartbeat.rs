@@ -3,8 +3,8 @@
 
 use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::Reply as GroupReply;
 use keld_links::sets_mark;
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};

@@ -2,8 +2,8 @@
 //! Heartbeat responses never ask for a description.
 
 use super::GroupsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::ErrorCode;
 use keld_wire::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,

@@ -1,8 +1,8 @@
 //! DescribeQuorum: the metadata log's leader, epoch, offsets and voters.
 
 use super::QuorumApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_quorum::{QuorumStatus, ReplicaStatus};
 use keld_types::{BrokerId, ErrorCode, Offset};
 use keld_wire::Str;

@@ -2,8 +2,8 @@
 //! (`crate::controller_client`).
 
 use super::QuorumApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::security::audit::AuditReport;
 use bytes::Bytes;
 use keld_net::{HandlerResponse, Outcome};

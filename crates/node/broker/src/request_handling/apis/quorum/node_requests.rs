@@ -3,8 +3,8 @@
 //! controller command.
 
 use super::QuorumApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_controller::{BrokerRef, Command, Reply as ControllerReply};
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode};
 use keld_wire::messages as wire;

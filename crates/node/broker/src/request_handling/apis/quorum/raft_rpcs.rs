@@ -1,8 +1,8 @@
 //! Raft requests on a controller listener. They are passed to `keld-quorum` unchanged.
 
 use super::QuorumApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_wire::messages::{
     BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, VoteRequest,
 };

@@ -1,8 +1,8 @@
 //! AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853): voter changes on the leader.
 
 use super::QuorumApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_controller::ApiError;
 use keld_quorum::VoterEdit;
 use keld_raft::ReplicaKey;

@@ -3,8 +3,8 @@
 
 use super::RecordsApi;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_replication::{Deleted, Partition};
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName};
 use keld_wire::messages::delete_records_response::{

@@ -2,8 +2,8 @@
 
 use super::RecordsApi;
 use crate::common::error_codes::missing_partition_code;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::describe_producers_response::{

@@ -13,8 +13,8 @@ use super::fetch_sessions::{FetchContext, FetchParams, ForgottenPartition, Sessi
 use super::leader_hint::{LeaderEndpoints, LeaderHint};
 use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
+use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::WaitKind;
 use keld_env::Monotonic;
 use keld_log::{CacheMiss, LogError};

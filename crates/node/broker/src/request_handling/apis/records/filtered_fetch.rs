@@ -6,8 +6,8 @@
 //! else fails, the client gets an unfiltered response and filters it itself.
 
 use super::{RecordsApi, fetch};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::{FileBackedResponse, FileRange, Reply};
+use crate::network::request_context::RequestContext;
 use keld_filter::BatchFilter;
 use keld_record::{BatchHeader, HEADER_LENGTH};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};

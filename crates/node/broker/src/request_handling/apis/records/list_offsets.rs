@@ -3,8 +3,8 @@
 use super::RecordsApi;
 use super::pending_syncs::await_syncs;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::tiering::reader::{OffsetLookup, TieredQuery};
 use futures_util::future::join_all;
 use keld_log::{CacheMiss, LogError};

@@ -2,8 +2,8 @@
 
 use super::RecordsApi;
 use crate::common::error_codes::{error_code, missing_partition_code};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_log::EpochEndOffset as Found;
 use keld_types::{ErrorCode, LeaderEpoch, PartitionIndex};
 use keld_wire::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;

@@ -9,8 +9,8 @@ mod pipe_owner_headers;
 mod schema_validation;
 
 use super::RecordsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use append_batches::{Producer, ResponseBuilder};
 use keld_wire::messages::ProduceRequest;
 use std::sync::Arc;

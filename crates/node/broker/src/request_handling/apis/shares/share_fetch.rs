@@ -4,8 +4,8 @@
 use super::SharesApi;
 use super::acknowledgements::{AckBatch, Renewal, acknowledge};
 use crate::coordinators::shares::{AckResult, Fetch, Fetched, SessionRequest, ShareSettings};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::records::leader_hint::LeaderEndpoints;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Records;

@@ -2,8 +2,8 @@
 
 use super::{TransactionsApi, fenced_as};
 use crate::controller_client::OFFSETS_TOPIC;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::{AddPartitions, Producer, TransactionReply, TransactionVersion};
 use keld_types::{
     ErrorCode, ProducerEpoch, ProducerId, TopicName, TopicPartition, TransactionalId,

@@ -4,8 +4,8 @@
 //! send it, for several transactions at once. A transaction's partitions are added atomically.
 
 use super::{TransactionsApi, fenced_as};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use futures_util::future::join_all;
 use keld_coordinator::{AddPartitions, Producer, TransactionReply, TransactionVersion};
 use keld_types::{

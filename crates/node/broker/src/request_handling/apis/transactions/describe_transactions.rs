@@ -1,8 +1,8 @@
 //! DescribeTransactions: the current state of transactional ids.
 
 use super::TransactionsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_types::ErrorCode;
 use keld_wire::Str;
 use keld_wire::messages::describe_transactions_response::{TopicData, TransactionState};

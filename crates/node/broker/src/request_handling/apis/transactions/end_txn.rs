@@ -1,8 +1,8 @@
 //! EndTxn: commits or aborts. From version 5 on it returns the next producer id and epoch.
 
 use super::{TransactionsApi, fenced_as};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::{EndTransaction, Producer, TransactionReply, TransactionVersion};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use keld_wire::messages::{EndTxnRequest, EndTxnResponse};

@@ -1,8 +1,8 @@
 //! InitProducerId: assigns a producer id. For a transactional id, it also fences earlier producers.
 
 use super::{TransactionsApi, fenced_as};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply};
 use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use keld_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};

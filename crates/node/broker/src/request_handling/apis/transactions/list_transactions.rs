@@ -1,8 +1,8 @@
 //! ListTransactions: the transactional ids that are coordinated here.
 
 use super::TransactionsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::{NameRegex, TransactionInfo, TransactionStatus};
 use keld_types::{ErrorCode, TransactionalId};
 use keld_wire::messages::list_transactions_response::TransactionState;

@@ -6,8 +6,8 @@
 use super::TransactionsApi;
 use crate::common::error_codes::error_code;
 use crate::coordinators::transactions::{TransactionalProducer, VerificationError};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use keld_coordinator::{Producer, Reply as GroupReply, TransactionVersion};
 use keld_metadata::ClusterImage;
 use keld_types::{

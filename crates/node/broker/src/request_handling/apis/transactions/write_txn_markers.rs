@@ -2,8 +2,8 @@
 //! transaction coordinator or an administrator.
 
 use super::TransactionsApi;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use futures_util::future::join_all;
 use keld_replication::TransactionMarker;
 use keld_types::{PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition};

@@ -2,8 +2,8 @@
 
 use super::pipe_owner_headers::identify_writer;
 use crate::common::error_codes::{error_code, validate_code};
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::network::request_metrics::WaitKind;
 use crate::request_handling::apis::records::RecordsApi;
 use crate::request_handling::apis::records::leader_hint::{LeaderEndpoints, LeaderHint};

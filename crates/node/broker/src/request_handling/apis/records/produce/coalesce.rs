@@ -2,8 +2,8 @@
 
 use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
 use super::schema_validation;
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::records::RecordsApi;
 use keld_record::RecordBatch;
 use keld_replication::{Appended, Partition};

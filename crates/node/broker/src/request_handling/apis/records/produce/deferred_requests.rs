@@ -11,8 +11,8 @@ use super::schema_validation;
 use crate::coordinators::transactions::{
     TransactionalProducer, Verification, VerificationError, VerificationResult,
 };
-use crate::network::request_context::RequestContext;
 use crate::network::reply::Reply;
+use crate::network::request_context::RequestContext;
 use crate::request_handling::apis::records::RecordsApi;
 use keld_coordinator::{Producer as ProducerAndEpoch, TransactionVersion};
 use keld_env::BoxFuture;
