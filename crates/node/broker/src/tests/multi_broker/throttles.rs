@@ -186,3 +186,19 @@ fn replicas_in_sync_are_not_throttled_and_count() {
         )));
     }
 }
+
+#[test]
+fn a_replica_in_the_isr_is_not_throttled_after_a_leader_change() {
+    let cluster = Cluster::new(3);
+    cluster.create(1, &[&[1, 2, 3]]);
+    cluster.configure((TOPIC, "t"), &[(FOLLOWERS, Some("*"))]);
+    cluster.limit_brokers(&[3], &[FOLLOWERS_RATE], Some(1000));
+    // This uses up the quota of broker 3 for many seconds.
+    assert_eq!(cluster.produce(1, &"x".repeat(50_000), ALL), (ErrorCode::NONE, 0));
+    cluster.reassign(&[2, 3]);
+    cluster.wait("broker 2 leads", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
+    let began = cluster.simulation.clock().monotonic();
+    assert_eq!(cluster.produce(2, "next", ALL), (ErrorCode::NONE, 1));
+    let took = cluster.simulation.clock().monotonic() - began;
+    assert!(took < Duration::from_millis(200), "{took:?}");
+}

@@ -301,7 +301,8 @@ impl Task {
             }
             let is_throttled = allowance != Allowance::Unlimited
                 && !tracked.is_in_sync
-                && tracked.partition.is_throttled_following();
+                && tracked.partition.is_throttled_following()
+                && !self.is_in_isr(&tracked.partition);
             if is_throttled && let Some(pause) = allowance.pause() {
                 wanted.pause = Some(pause);
                 wanted.leave_out(*key);
@@ -316,6 +317,14 @@ impl Task {
         let share = i32::try_from(share).unwrap_or(i32::MAX).max(1);
         wanted.throttled.values_mut().for_each(|max| *max = share);
         wanted
+    }
+
+    /// Whether the cluster metadata lists this broker in the partition's ISR. Producers wait for
+    /// such a replica, so it is not throttled even before its first fetch from a new leader.
+    fn is_in_isr(&self, partition: &Partition) -> bool {
+        let local = self.node_context.config().node_id;
+        let image = self.node_context.image_now();
+        image.partition(partition.id()).is_some_and(|known| known.isr.contains(&local))
     }
 
     fn take_moves(&mut self) {
