@@ -342,7 +342,10 @@ impl Committer {
     /// Briefly delays a round of disk syncs (group commit), so that clients that were acknowledged
     /// by the previous round can send their next appends in time to share this one.
     fn gather(&self) {
-        if locked(&self.queue).is_complete() {
+        // A journal write is about as short as the wait would be, and it overlaps with the clients'
+        // work. Without lingering, five requests in flight reach 120 instead of 80 MB/s.
+        let writes_journal = matches!(self.lane.get(), Some(Lane::Journal(..)));
+        if writes_journal || locked(&self.queue).is_complete() {
             return;
         }
         let linger_time = locked(&self.linger).linger_time();

@@ -8,13 +8,16 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The range of the limit on one log's bytes in a journal record.
-const ENTRY_BYTES: RangeInclusive<u64> = 32 << 10..=1 << 20;
+/// The range of the limit on one log's bytes in a journal record. A log moves to the journal below
+/// half of the limit, so the lowest one still admits the 80 KiB that a default Java producer has in
+/// flight.
+const ENTRY_BYTES: RangeInclusive<u64> = 192 << 10..=1 << 20;
 
 /// The duration of a record up to this size is taken as the fixed cost of a write.
 const SMALL_RECORD_BYTES: u64 = 16 << 10;
 
-/// The small disk writes that a segment sync costs.
+/// The number of small disk writes in one sync of a segment: one for the data and one for the file's
+/// length.
 const WRITES_PER_SYNC: u64 = 2;
 
 /// Moving averages of the two parts of a journal write's duration, in nanoseconds.
@@ -72,8 +75,8 @@ mod tests {
     #[test]
     fn the_limit_follows_the_disks_latency_and_bandwidth() {
         assert!((250..350).contains(&limit_kib(150, 1_000)), "{}", limit_kib(150, 1_000));
-        assert!((60..90).contains(&limit_kib(100, 250)), "{}", limit_kib(100, 250));
+        assert!((550..750).contains(&limit_kib(600, 500)), "{}", limit_kib(600, 500));
         assert_eq!(limit_kib(8_000, 150), 1024, "a rotating disk");
-        assert_eq!(limit_kib(10, 500), 32, "a disk with a protected write cache");
+        assert_eq!(limit_kib(10, 500), 192, "a disk with a protected write cache");
     }
 }
