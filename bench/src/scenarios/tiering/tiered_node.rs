@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -154,7 +154,9 @@ impl TieredNode {
         let mut producer = self.raw("produce", topic)?;
         producer.args(["--requests", &bytes.div_ceil(BATCH * 1024).to_string()]);
         producer.args(["--records", &BATCH.to_string(), "--depth", "5"]);
-        ensure!(run_client(producer)?.get("errors") == Some(&0.0), "cannot fill {topic}");
+        let log =
+            || format!("cannot fill {topic}; the broker logged: {}", self.server.output_tail());
+        ensure!(run_client(producer).with_context(log)?.get("errors") == Some(&0.0), log());
         Ok(())
     }
 

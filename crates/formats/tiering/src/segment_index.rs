@@ -33,8 +33,9 @@ pub struct SegmentSpan<'a> {
 /// The remote segments of one partition, in every state but `DeleteFinished`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SegmentIndex {
-    /// The partition's remote segments, sorted by start offset.
-    entries: VecDeque<Entry>,
+    /// The partition's remote segments, sorted by start offset. The entries are boxed because the
+    /// allocator keeps the arrays that a growing index leaves behind.
+    entries: VecDeque<Box<Entry>>,
     /// The exclusive end offset of the remote segments that were fully uploaded and have since been
     /// deleted, or are being deleted.
     pub(crate) deleted_end: Option<Offset>,
@@ -106,7 +107,7 @@ impl SegmentIndex {
     /// `lineage`.
     pub fn last_offset(&self, lineage: Lineage<'_>) -> Option<Offset> {
         let mut end = None;
-        for Entry { segment, reach } in self.entries.iter().rev() {
+        for Entry { segment, reach } in self.entries.iter().rev().map(Box::as_ref) {
             if end > Some(*reach) {
                 break;
             }
@@ -167,16 +168,12 @@ impl SegmentIndex {
         if self.get_same(&segment).is_some() {
             return;
         }
-        // Doubling would waste as much memory as the entries use.
-        if self.entries.len() == self.entries.capacity() {
-            self.entries.reserve_exact(self.entries.len() / 4 + 1);
-        }
         let (position, end) = (self.count_up_to(segment.start_offset), segment.end_offset);
         let before = position.checked_sub(1).map_or(end, |before| self.entries[before].reach);
         for later in self.entries.range_mut(position..).take_while(|later| later.reach < end) {
             later.reach = end;
         }
-        self.entries.insert(position, Entry { segment, reach: before.max(end) });
+        self.entries.insert(position, Box::new(Entry { segment, reach: before.max(end) }));
     }
 
     /// Applies a state change. As in Kafka, an invalid transition is ignored.
@@ -213,9 +210,9 @@ impl SegmentIndex {
     pub(crate) fn heap_bytes(&self) -> usize {
         let boxes = self.iter().map(|segment| {
             let custom = segment.custom_metadata.as_ref().map_or(0, |bytes| bytes.len() + 16);
-            size_of_val(&*segment.epochs) + 16 + custom
+            size_of::<Entry>() + 16 + size_of_val(&*segment.epochs) + 16 + custom
         });
-        self.entries.capacity() * size_of::<Entry>() + boxes.sum::<usize>()
+        self.entries.capacity() * size_of::<usize>() + boxes.sum::<usize>()
     }
 
     /// Returns the position of the segment with this ID. It searches from both ends, because
