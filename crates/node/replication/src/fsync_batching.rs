@@ -1,7 +1,7 @@
 //! Group commit: the partitions of a log directory share rounds of disk syncs.
 //!
 //! A directory has two committers that run independently. One writes small appends to the journal
-//! ([`journal_lane`]) and the other syncs segment files ([`segment_syncs`]), so a small append does
+//! ([`journal_routing`]) and the other syncs segment files ([`segment_syncs`]), so a small append does
 //! not wait for a round of bulk data. A partition belongs to one of them at a time.
 //!
 //! A round takes every queued partition, prepares each under its lock, syncs them all off the
@@ -9,9 +9,9 @@
 //! meanwhile go into the next round, so a request waits for at most two rounds.
 //!
 //! If no request is waiting (`acks=1` and no consumer at the log end), a round is delayed by up to
-//! 5 ms or 1 MiB. Otherwise it lingers briefly for the clients that the previous round acknowledged
-//! ([`linger`]). Without that, the clients split into two alternating groups and each round syncs
-//! half of what it could.
+//! 5 ms or 1 MiB. Otherwise a journal round starts at once, and a segment round lingers briefly
+//! for the clients that the previous round acknowledged ([`linger`]). Without that, the clients
+//! split into two alternating groups and each round syncs half of what it could.
 //!
 //! ```text
 //! Idle → Lazy → Running → Idle | Lazy
@@ -21,13 +21,13 @@
 //! Invariants: a committer has at most one round in flight, a partition is queued at most once, and
 //! the phase is not `Idle` while any partition is queued.
 
-mod journal_lane;
+mod journal_routing;
 mod linger;
 mod segment_syncs;
 mod write_cost;
 
 use crate::partition::Partition;
-use journal_lane::{JournalLane, Lane};
+use journal_routing::{CommitterRole, SharedJournal};
 use keld_env::{Env, Monotonic, Volume, Wakeup};
 use keld_log::{
     FlushJob, FlushOutcome, Journal, JournalWrite, JournaledFlush, LogError, PartitionLog,
@@ -45,7 +45,7 @@ use std::time::Duration;
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
 
-/// A node's group committers, one per log directory. Each syncs the appends of its directory's
+/// A node's group committers, by log directory. Each syncs the appends of its directory's
 /// partitions to disk in shared rounds.
 #[derive(Debug)]
 pub struct GroupCommitters {
@@ -57,8 +57,8 @@ pub struct GroupCommitters {
 #[derive(Debug)]
 pub(crate) struct Committer {
     env: Env,
-    /// This committer's part in using the directory's journal. Unset if there is no journal.
-    lane: OnceLock<Lane>,
+    /// Whether this committer syncs segments or writes the journal. Unset if there is no journal.
+    role: OnceLock<CommitterRole>,
     /// The volume of the log directory, through which all its files can be synced in one call.
     /// `None` where volumes cannot be synced as a whole.
     volume: Option<Arc<dyn Volume>>,
@@ -161,7 +161,7 @@ impl GroupCommitters {
     /// Lets the partitions in the log directory of `journal` commit small appends through it.
     pub fn use_journal(&self, journal: Arc<Journal>) {
         let segments = self.of(journal.log_dir());
-        JournalLane::start(&segments, Committer::new(&self.env, None), journal);
+        SharedJournal::start(&segments, Committer::new(&self.env, None), journal);
     }
 
     /// Returns, for each log directory, the typical duration of one round of disk syncs (group
@@ -169,7 +169,7 @@ impl GroupCommitters {
     /// committer that ran last.
     pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
         let of = |(dir, segments): (&PathBuf, &Arc<Committer>)| {
-            let journal = segments.lane.get().and_then(Lane::other);
+            let journal = segments.role.get().and_then(CommitterRole::other);
             let last_round = |committer: &Committer| locked(&committer.queue).last_round;
             let journal = journal.filter(|journal| last_round(journal) > last_round(segments));
             let round = locked(&journal.as_ref().unwrap_or(segments).linger).round();
@@ -187,10 +187,10 @@ impl RoundPlan<'_> {
         log: &mut PartitionLog,
         was_handed_over: bool,
     ) -> Result<Option<PreparedFlush>, LogError> {
-        match (self.committer.lane.get(), &mut self.record) {
-            (Some(lane), Some(record)) => return Ok(lane.journal_or_hand_over(log, record)),
-            (Some(lane), None) => {
-                if let Some(other) = lane.offer(log, was_handed_over) {
+        match (self.committer.role.get(), &mut self.record) {
+            (Some(role), Some(record)) => return Ok(role.journal_or_hand_over(log, record)),
+            (Some(role), None) => {
+                if let Some(other) = role.offer(log, was_handed_over) {
                     return Ok(Some(PreparedFlush::HandOver(other)));
                 }
             }
@@ -208,7 +208,7 @@ impl Committer {
     fn new(env: &Env, volume: Option<Arc<dyn Volume>>) -> Arc<Self> {
         Arc::new(Self {
             env: env.clone(),
-            lane: OnceLock::new(),
+            role: OnceLock::new(),
             volume,
             queue: Mutex::default(),
             bell: env.spawn.bell(),
@@ -312,7 +312,7 @@ impl Committer {
             let mut queue = locked(&self.queue);
             (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.demand))
         };
-        let record = self.lane.get().and_then(Lane::begin_record);
+        let record = self.role.get().and_then(CommitterRole::begin_record);
         let mut plan = RoundPlan { committer: self, record };
         let (mut journaled, mut jobs, mut handed_over) = (Vec::new(), Vec::new(), Vec::new());
         for partition in partitions {
@@ -329,9 +329,9 @@ impl Committer {
             let demand = CommitDemand { appends: 1, bytes: LAZY_BYTES, ..demand };
             other.submit(Some(partition), demand);
         }
-        if let Some((lane, record)) = self.lane.get().zip(plan.record) {
+        if let Some((role, record)) = self.role.get().zip(plan.record) {
             let begun = self.env.clock.monotonic();
-            let result = lane.write_record(record);
+            let result = role.write_record(record);
             let done = |(partition, flush): (_, JournaledFlush)| (partition, flush.finish(&result));
             self.complete(journaled.into_iter().map(done).collect(), appends, begun);
             return true;
@@ -344,7 +344,7 @@ impl Committer {
     fn gather(&self) {
         // A journal write is about as short as the wait would be, and it overlaps with the clients'
         // work. Without lingering, five requests in flight reach 120 instead of 80 MB/s.
-        let writes_journal = matches!(self.lane.get(), Some(Lane::Journal(..)));
+        let writes_journal = matches!(self.role.get(), Some(CommitterRole::Journal(..)));
         if writes_journal || locked(&self.queue).is_complete() {
             return;
         }
@@ -402,7 +402,7 @@ impl Committer {
             queue.expected = appends + queue.demand.appends;
         }
         woken.into_iter().for_each(Waker::wake);
-        self.lane.get().into_iter().for_each(Lane::schedule_maintenance);
+        self.role.get().into_iter().for_each(CommitterRole::schedule_maintenance);
     }
 }
 

@@ -151,7 +151,7 @@ impl Default for Classes {
 }
 
 impl Classes {
-    /// Parses the settings of the event classes, and applies them on top of the built-in classes.
+    /// Parses the event priority classes from `settings`, which override the built-in classes.
     pub fn parse(settings: &BTreeMap<String, String>) -> Result<Self, ConfigError> {
         let mut classes = Self::default();
         let usual = Class { levels: Vec::new(), ..classes.get(DEFAULT_CLASS).clone() };

@@ -244,7 +244,7 @@ impl ManifestDraft {
         spec.avro_names().into_iter().map(summary).collect()
     }
 
-    /// Returns the manifest with its bytes.
+    /// Encodes the Iceberg manifest file. Returns its entry for the manifest list, and its bytes.
     pub(crate) fn write(
         self,
         path: &str,

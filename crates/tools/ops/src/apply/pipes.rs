@@ -33,8 +33,8 @@ pub(super) struct PipeChange {
 #[derive(Default, Debug)]
 pub(super) struct Differences {
     pub(super) changes: Vec<PipeChange>,
-    /// The names of the cluster's pipes (built-in connectors) that no file for `keld apply`
-    /// declares.
+    /// The names of the pipes (built-in connectors) that exist in the cluster but are not declared
+    /// in the applied files.
     pub(super) others: Vec<String>,
 }
 

@@ -323,7 +323,8 @@ impl TransactionalProducers {
         Err(format!("{key:?}: a transaction stays open at {position}"))
     }
 
-    /// The committed offset of the group of producer `number`, or `None` if it never committed one.
+    /// Fetches the consumer offset that transactional producer `number` last committed in a
+    /// transaction, or `None` if it never committed one.
     async fn offset(&self, number: u32) -> Option<i64> {
         let group = group_of(number);
         let request = || {

@@ -33,7 +33,7 @@ pub(super) enum RecordDecoder {
     RemoteLogMetadata,
 }
 
-/// The primitive type, such as a string, as which `kafka-dump-log` decodes a record's key or value.
+/// The data type that `kafka-dump-log` uses to decode a record's key or value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Type {
     String,

@@ -295,9 +295,9 @@ impl Balancer {
         due.map(|(name, _)| name.clone()).take(LEADER_CHANGES_MAX).collect()
     }
 
-    /// Returns the partition moves in flight and their throttle if they must be stored, because
-    /// they differ from those in `config`. With `is_handover` (the balancer is taking over from
-    /// another broker), the result also keeps the moves already stored.
+    /// Returns the balancer's in-flight reassignments and throttle for saving in the cluster
+    /// configuration, or `None` if `config` already has them. If this broker has just taken over
+    /// the balancer (`is_handover`), the previously saved reassignments are included.
     fn record(&mut self, config: &BalancerConfig, is_handover: bool) -> Option<RecordedMoves> {
         let mut moves: BTreeSet<IncomingReplica> = self.in_flight.incoming().collect();
         if is_handover {

@@ -15,7 +15,7 @@ const SEGMENT_SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// A log directory's journal, with the state that its two committers share.
 #[derive(Debug)]
-pub(super) struct JournalLane {
+pub(super) struct SharedJournal {
     env: Env,
     journal: Arc<Journal>,
     cost: Mutex<WriteCost>,
@@ -26,16 +26,17 @@ pub(super) struct JournalLane {
     is_sync_scheduled: AtomicBool,
 }
 
-/// A committer's part in using the journal, with the log directory's other committer.
+/// Whether a group committer syncs segment files or writes the journal. Each variant also refers to
+/// the log directory's other committer.
 #[derive(Debug)]
-pub(super) enum Lane {
+pub(super) enum CommitterRole {
     /// The committer syncs segment files.
-    Segments(Arc<JournalLane>, Arc<Committer>),
+    Segments(Arc<SharedJournal>, Arc<Committer>),
     /// The committer writes the journal.
-    Journal(Arc<JournalLane>, Weak<Committer>),
+    Journal(Arc<SharedJournal>, Weak<Committer>),
 }
 
-impl JournalLane {
+impl SharedJournal {
     /// Makes `writer` the committer of `journal`, beside the committer that syncs `segments`.
     pub(super) fn start(segments: &Arc<Committer>, writer: Arc<Committer>, journal: Arc<Journal>) {
         let cost = WriteCost::default();
@@ -47,8 +48,10 @@ impl JournalLane {
             is_in_use: AtomicBool::new(false),
             is_sync_scheduled: AtomicBool::new(false),
         });
-        writer.lane.get_or_init(|| Lane::Journal(Arc::clone(&shared), Arc::downgrade(segments)));
-        segments.lane.get_or_init(|| Lane::Segments(shared, writer));
+        writer
+            .role
+            .get_or_init(|| CommitterRole::Journal(Arc::clone(&shared), Arc::downgrade(segments)));
+        segments.role.get_or_init(|| CommitterRole::Segments(shared, writer));
     }
 
     /// Runs `work` on the journal on a blocking thread, unless the node has dropped the journal.
@@ -62,7 +65,7 @@ impl JournalLane {
     }
 }
 
-impl Lane {
+impl CommitterRole {
     /// The log directory's other committer.
     pub(super) fn other(&self) -> Option<Arc<Committer>> {
         match self {
@@ -71,7 +74,7 @@ impl Lane {
         }
     }
 
-    fn shared(&self) -> &Arc<JournalLane> {
+    fn shared(&self) -> &Arc<SharedJournal> {
         let (Self::Segments(shared, _) | Self::Journal(shared, _)) = self;
         shared
     }
@@ -145,12 +148,12 @@ impl Lane {
         }
         let Env { clock, spawn, .. } = &shared.env;
         let due = clock.sleep_until(clock.monotonic() + SEGMENT_SYNC_DELAY);
-        let lane = Arc::downgrade(shared);
+        let shared = Arc::downgrade(shared);
         let sync = async move {
             due.await;
-            if let Some(lane) = lane.upgrade() {
-                lane.is_sync_scheduled.store(false, Ordering::Release);
-                lane.in_background(Journal::sync_segments);
+            if let Some(shared) = shared.upgrade() {
+                shared.is_sync_scheduled.store(false, Ordering::Release);
+                shared.in_background(Journal::sync_segments);
             }
         };
         spawn.spawn("journal", Box::pin(sync));
