@@ -8,7 +8,6 @@ use super::ScenarioResult;
 use super::case_result::{factor, shown};
 use super::non_scenario_tables::node_spread;
 use crate::metric::{Metric, MetricDirection, metric};
-use crate::scenario::{Comparison, DEFAULTS};
 
 /// A row of the summary table: its label, scenario ID, case name and metric key.
 type Headline = (&'static str, &'static str, &'static str, &'static str);
@@ -16,29 +15,22 @@ type Headline = (&'static str, &'static str, &'static str, &'static str);
 const SMALL_BATCHES: &str = "librdkafka, 64 KiB batches, acks=all";
 const LOW_RATE: &str = "librdkafka, 1000 records/s";
 
-const DEFAULT_ROWS: [Headline; 7] = [
-    ("Write throughput: 1 node, 1 partition, 64 KiB batches", "produce", SMALL_BATCHES, "mb_s"),
+/// The README's rows for the `defaults` scenario: a label, the case name and the metric key.
+const DEFAULT_ROWS: [(&str, &str, &str); 10] = [
+    ("100 B records, 8 connections", "100 B records, 8 connections, 8 partitions", "requests_s"),
+    ("100 B records, 64 connections", "100 B records, 64 connections, 64 partitions", "requests_s"),
+    ("100 B records, 1 connection, one at a time", "one record at a time", "requests_s"),
+    ("Offset commits, 16 groups", "offset commits, 16 groups", "requests_s"),
+    ("Idempotent librdkafka, 1 partition", "librdkafka, idempotent, 1 partition", "mb_s"),
     (
-        "Write throughput: 3 replicas, 16 partitions",
-        "replication",
-        "16 partitions, 1 MB batches",
+        "Idempotent librdkafka, 64 partitions",
+        "librdkafka, idempotent, keyed, 64 partitions",
         "mb_s",
     ),
-    (
-        "Write throughput: 3 replicas, 1 partition",
-        "replication",
-        "1 partition, 1 MB batches",
-        "mb_s",
-    ),
-    ("Write throughput: idempotent librdkafka producer", "idempotence", "idempotence on", "mb_s"),
-    ("Write throughput: TLS, limited by the client", "tls", "produce, librdkafka", "mb_s"),
-    ("End-to-end latency at 1,000 records/s, p50", "latency", LOW_RATE, "p50_ms"),
-    (
-        "Offset commits on 16 connections (the worst result)",
-        "admin",
-        "OffsetCommit, 16 connections",
-        "requests_s",
-    ),
+    ("Java producer, 1 partition", "Java producer, 1 partition", "mb_s"),
+    ("3 replicas, 16 partitions", "3 replicas, 16 partitions", "mb_s"),
+    ("3 replicas, 1 partition", "3 replicas, 1 partition", "mb_s"),
+    ("End-to-end latency at 1,000 records/s, p50", "end to end at 1,000 records/s", "p50_ms"),
 ];
 
 const MATCHED_ROWS: [Headline; 5] = [
@@ -59,7 +51,8 @@ const HEAD: &str = "| Workload | Kafka | Keld | Keld ÷ Kafka |\n|---|---|---|--
 /// Renders the summary table that compares Keld and Kafka with their default settings.
 pub(super) fn defaults(all: &[ScenarioResult], node: &[Value]) -> String {
     let mut text = String::from(HEAD);
-    text.extend(DEFAULT_ROWS.iter().filter_map(|line| row(all, line, Some(DEFAULTS[1]))));
+    let rows = DEFAULT_ROWS.map(|(label, case, key)| (label, "defaults", case, key));
+    text.extend(rows.iter().filter_map(|line| row(all, line)));
     for (label, key, unit) in [
         ("Time from start to first response", "start_ms", "ms"),
         ("Memory of an idle node", "resident_mb", "MB"),
@@ -75,18 +68,17 @@ pub(super) fn defaults(all: &[ScenarioResult], node: &[Value]) -> String {
 
 /// Renders the summary table that compares Keld and Kafka at the same durability.
 pub(super) fn matched(all: &[ScenarioResult]) -> String {
-    let rows: String = MATCHED_ROWS.iter().filter_map(|line| row(all, line, None)).collect();
+    let rows: String = MATCHED_ROWS.iter().filter_map(|line| row(all, line)).collect();
     format!("{HEAD}{rows}")
 }
 
-/// Renders the row `headline` of a README summary table, or returns `None` if it was not measured.
-/// `pair` names the two systems to compare, and defaults to the first pair that the benchmark case
-/// compares.
-fn row(all: &[ScenarioResult], headline: &Headline, pair: Option<Comparison>) -> Option<String> {
+/// Renders the row `headline` of a README summary table from the benchmark case's first comparison,
+/// or returns `None` if the case was not measured.
+fn row(all: &[ScenarioResult], headline: &Headline) -> Option<String> {
     let (label, scenario, name, key) = *headline;
     let result = all.iter().find(|result| result.scenario.id == scenario)?;
     let case = result.cases.iter().find(|case| case.case.name == name)?;
-    let (pair, metric) = (pair.or(case.first())?, metric(key)?);
+    let (pair, metric) = (case.first()?, metric(key)?);
     let median = |subject| Some(with_unit(metric, case.spread(subject, key)?.median));
     let ratio = case.ratio(pair, key)?.median;
     let is_worse = (ratio < 1.0) == (metric.better == MetricDirection::Higher);

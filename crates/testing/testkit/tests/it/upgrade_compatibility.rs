@@ -161,3 +161,9 @@ fn what_a_kill_under_load_left_opens_whole() {
 fn what_the_development_broker_left_opens_whole() {
     opens_whole(1, "dev", "numbers");
 }
+
+/// The segments in this directory end before their last records, which only the journal has.
+#[test]
+fn a_journal_from_a_power_loss_is_replayed() {
+    opens_whole(3, "power-loss", "one");
+}
