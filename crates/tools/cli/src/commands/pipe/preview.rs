@@ -57,7 +57,7 @@ async fn latest(env: &Env, args: &TestArgs, pipe: &Pipe) -> Result<LookupTables,
         converting.steps.retain(|step| step.subject().is_some());
         let admin = args.connect.admin(env)?;
         let found = Pipes::of(&admin).latest(&converting).await;
-        latest.schema = found.map_err(Failure::failed)?.schema;
+        latest.schema = found.map_err(|error| Failure::failed(error.to_string()))?.schema;
     }
     for given in &args.records {
         let wrong = || Failure::usage(format!("--records {given}: expected TOPIC=FILE"));
