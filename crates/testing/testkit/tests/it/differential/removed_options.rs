@@ -36,10 +36,12 @@ fn store_removed_options(node: &TestNode, topics: &[&str]) {
     let mut batch = BatchBuilder::new(Compression::None)
         .base_offset(last.next_offset())
         .leader_epoch(last.partition_leader_epoch);
+    // Kafka refuses a metadata batch whose records have different timestamps.
+    let timestamp = now_ms();
     for topic in topics {
         for (name, value) in REMOVED {
             let record = config_record(topic, name, value);
-            batch.append(now_ms(), None, Some(&record), &[]).expect("it fits");
+            batch.append(timestamp, None, Some(&record), &[]).expect("it fits");
         }
     }
     let mut log: Vec<u8> = stored.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
