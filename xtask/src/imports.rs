@@ -22,7 +22,7 @@ const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 /// Accepted import cycles: the crate, the modules and the reason.
 const KNOWN: [(&str, &[&str], &str); 1] = [(
     "replication",
-    &["follower_progress", "fsync_batching", "partition", "replication_context", "state"],
+    &["follower_progress", "fsync_batching", "partition", "partition_state", "replication_context"],
     "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
