@@ -122,7 +122,7 @@ fn try_round(
     });
     let (submissions, answers): (Vec<_>, Vec<_>) = asked.unzip();
     for (sender, reply) in core.turn(Vec::new(), submissions, now_ms)?.released {
-        sender.send(reply).expect("somebody waits");
+        sender.send(reply).expect("the caller is waiting");
     }
     Ok(answers.into_iter().map(|mut answer| answer.try_recv().expect("answered")).collect())
 }

@@ -43,7 +43,7 @@ struct Draft<'a> {
     /// If this restore is being repeated, the offset range that its earlier run chose for each
     /// partition.
     earlier: Option<Vec<Range<Offset>>>,
-    /// What the object store holds of each partition, by partition index. Empty if the topic is not
+    /// The remote segments of each partition, by partition index. Empty if the topic is not
     /// restored.
     surveys: Vec<Survey>,
 }

@@ -40,11 +40,11 @@ fn quotas_are_set_changed_and_removed() {
     let mut cluster = Cluster::empty(false, &[]);
     let (none, invalid) = (ErrorCode::NONE, ErrorCode::INVALID_REQUEST);
     let anna = [("user", Some("anna"))];
-    let everybody = [("user", None), ("client-id", None)];
+    let all_clients = [("user", None), ("client-id", None)];
     let rate = "producer_byte_rate";
     assert_eq!(alter(&mut cluster, &anna, &[(rate, Some(5.0)), ("x", None)]), (none, 1));
     assert_eq!(alter(&mut cluster, &anna, &[(rate, Some(5.0))]), (none, 0));
-    assert_eq!(alter(&mut cluster, &everybody, &[("request_percentage", Some(0.5))]), (none, 1));
+    assert_eq!(alter(&mut cluster, &all_clients, &[("request_percentage", Some(0.5))]), (none, 1));
     let connections = [("connection_creation_rate", Some(3.0))];
     assert_eq!(alter(&mut cluster, &[("ip", Some("10.0.0.1"))], &connections), (none, 1));
     assert_eq!(cluster.image.client_quotas.len(), 3);

@@ -209,7 +209,7 @@ fn a_tail_that_nobody_reads_is_dropped() {
     assert_eq!(tails.bytes(), 0);
     wait_at_end(&world.partition);
     append(&world.partition, &batch_of_sizes(&[100])).unwrap();
-    assert!(tails.bytes() > 0, "somebody waits again");
+    assert!(tails.bytes() > 0, "a fetch is waiting again");
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn the_batch_that_was_sent_first_is_appended_first() {
     let world = leading();
     let second = world.partition.begin_verification(first(0, 5)).unwrap();
     let sent_first = world.partition.begin_verification(first(0, 0)).unwrap();
-    assert_eq!(second, sent_first, "one question stands for all that are under way");
+    assert_eq!(second, sent_first, "concurrent appends share one verification");
     assert!(matches!(
         append(&world, &batch(0, 5), second),
         Err(PartitionError::Append(AppendError::OutOfOrderSequence { found: 5, last: 0, .. }))

@@ -178,7 +178,7 @@ impl Model {
                 assert!(self.holds_record(offset), "{offset} is no record");
                 assert!(!self.confirmed.contains(&offset), "{offset} was acknowledged");
                 let others = self.held.get(&offset).filter(|(_, until)| *until > self.now);
-                assert_eq!(others, None, "{offset} is with somebody");
+                assert_eq!(others, None, "{offset} is acquired by another member");
                 assert!(lot.deliveries <= self.rules.deliveries_max, "{offset}: {lot:?}");
                 self.held.insert(offset, (member.clone(), self.now + self.rules.lock));
                 *self.deliveries.entry(offset).or_default() += 1;

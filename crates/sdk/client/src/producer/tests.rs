@@ -99,7 +99,7 @@ fn nothing_passes_a_batch_that_waits_to_be_sent_again() {
     let (first, second) = (take(&mut accumulator), take(&mut accumulator));
     let lost = Outcome::Lost(ClientError::Timeout { what: String::new(), after: ms(1) });
     accumulator.finish(&tp(0), first, lost.clone(), ms(50));
-    assert!(accumulator.ready(ms(100)).is_empty(), "the second is still under way");
+    assert!(accumulator.ready(ms(100)).is_empty(), "the second is still in flight");
     accumulator.finish(&tp(0), second, lost, ms(50));
     assert!(accumulator.ready(ms(49)).is_empty(), "a pause comes first");
     assert_eq!(accumulator.ready(ms(50)), [tp(0)]);

@@ -262,7 +262,7 @@ fn a_node_that_is_killed_while_it_compacts_loses_nothing() {
         for _ in 0..120 {
             send(&node, &topic, &mut dice, 60, &mut written);
         }
-        eventually("a compaction is under way", || {
+        eventually("a compaction is running", || {
             let names = files(&node, &topic);
             let marks = [".cleaned", ".swap", ".deleted"];
             let is_under_way = names.iter().any(|name| marks.iter().any(|m| name.ends_with(m)));

@@ -338,12 +338,12 @@ fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
     produce(driver, expired, 0, &numbered(10, "never read"));
     driver.call("delete_records", json!({ "topic": expired, "partition": 0, "offset": 15 }));
     driver.call("delete_topic", json!({ "topic": anew }));
-    eventually("a topic is made anew", || {
+    eventually("a topic is recreated", || {
         driver.try_call("create_topic", json!({ "topic": anew, "partitions": 1 }))
     });
     produce(driver, anew, 0, &numbered(1, "new"));
     link(mirror, "resume troubled");
-    eventually("all of it is told", || {
+    eventually("everything is reported", || {
         let described = link(mirror, "describe troubled");
         let what = |topic: &str| {
             let topics = described["topics"].as_array().into_iter().flatten();

@@ -192,7 +192,7 @@ fn debug_events_are_shed_and_counted_while_all_critical_events_arrive() {
     });
 
     // The status and the metrics have the same counts.
-    keld_testkit::eventually("the counts are told", || {
+    keld_testkit::eventually("the counts are reported", || {
         let said = keld(&node, &["pipe", "explain", &to, "-o", "json"], "").expect("known");
         let said: Value = serde_json::from_str(&said).expect("JSON");
         let debug = said["counts"].as_array().into_iter().flatten();
@@ -249,7 +249,7 @@ fn apply_declares_pipes_and_errors_are_reported_at_once() {
         settings.iter().for_each(|setting| words.extend(["-c", setting]));
         let told = keld(&node, &words, "").err();
         // A file source keeps running despite a forbidden path, so only its status has the reason.
-        keld_testkit::eventually("the reason is told", || {
+        keld_testkit::eventually("the reason is reported", || {
             let explain = || keld(&node, &["pipe", "explain", &name], "").expect("known");
             let told = told.clone().unwrap_or_else(explain);
             told.contains(reason).then_some(()).ok_or(told)

@@ -94,7 +94,7 @@ fn stock_clients_get_in_by_every_mechanism_and_not_without() {
                     // Some libraries connect only on the first request.
                     let refused = driver.try_call("connect", connect).is_err()
                         || driver.try_call("topics", json!({})).is_err();
-                    assert!(refused, "{} got in by {protection}", client.name());
+                    assert!(refused, "{} authenticated with {protection}", client.name());
                 }
             });
         }

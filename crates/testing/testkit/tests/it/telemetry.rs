@@ -103,7 +103,7 @@ fn a_collector_gets_metrics_and_spans_within_the_traces_of_clients() {
     }
 
     let [requests, seconds] = ["keld_requests", "keld_request_seconds"].map(|name| {
-        eventually(&format!("{name} are told of"), || {
+        eventually(&format!("{name} are exported"), || {
             let metrics = collector.told("/v1/metrics", "scopeMetrics", "metrics");
             let last = metrics.iter().rev().find(|metric| metric["name"] == name).cloned();
             let told = last.ok_or(format!("{} others", metrics.len()))?;

@@ -223,7 +223,7 @@ fn a_reassignment_is_cancelled() {
     let mut wanted = states[0].replicas.clone();
     wanted[0] = away;
     reassign(&stage.cluster, &stage.topic, 0, Some(wanted));
-    stage.cluster.await_partitions("it is under way", &stage.topic, |state| {
+    stage.cluster.await_partitions("the reassignment has started", &stage.topic, |state| {
         state.index != 0 || state.replicas.len() == 4
     });
     stage.flows();

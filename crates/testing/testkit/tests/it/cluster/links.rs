@@ -65,7 +65,7 @@ fn mirrors_go_on_while_their_leaders_die() {
 /// `at` is the broker address to query.
 #[track_caller]
 fn until_told(link: &str, at: &str, words: &str) {
-    eventually(&format!("it is told that {words}"), || {
+    eventually(&format!("the status reports: {words}"), || {
         let described = link_at(at, &format!("describe {link}"));
         if described.to_string().contains(words) { Ok(()) } else { Err(described) }
     });

@@ -35,7 +35,7 @@ impl Move {
     /// the ISR.
     #[track_caller]
     fn is_under_way(&self, stage: &Stage) {
-        stage.cluster.await_partitions("it is under way", &stage.topic, |state| {
+        stage.cluster.await_partitions("the reassignment has started", &stage.topic, |state| {
             state.index != 0 || self.is_between(state)
         });
     }

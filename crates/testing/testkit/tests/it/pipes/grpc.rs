@@ -99,7 +99,7 @@ fn grpc_exports_are_accepted_and_enriched_from_a_topic() {
     settings.iter().for_each(|setting| words.extend(["-c", setting]));
     // The pipe may run briefly before it fails.
     keld(&node, &words, "").ok();
-    eventually("the bound is told", || {
+    eventually("the limit is reported", || {
         let said = keld(&node, &["pipe", "explain", "full"], "").expect("known");
         said.contains("raise enrich.bytes.max").then_some(()).ok_or(said)
     });

@@ -202,7 +202,7 @@ pub(super) fn try_settings(node_s: &str, client_s: &str, certs: &str) {
     let file = node.directory().join("client.properties");
     fs::write(&file, client).expect("written");
     let (file, address) = (file.display().to_string(), format!("localhost:{}", node.port()));
-    eventually("a client gets in", || {
+    eventually("a client authenticates", || {
         let ask = ["topic", "list", "-b", &address, "--command-config", &file];
         match keld(&ask) {
             (true, _) => Ok(()),

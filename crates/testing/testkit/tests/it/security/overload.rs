@@ -156,7 +156,7 @@ fn guess(address: &str) {
         let asked = connection.send_raw(&request).and_then(|()| connection.receive());
         // Under this load the node closes some connections immediately.
         let Ok(answer) = asked else { return };
-        assert!(answer.len() < 200, "nobody gets in so");
+        assert!(answer.len() < 200, "authentication must fail");
     }
 }
 

@@ -120,7 +120,7 @@ fn denials_apply_even_if_their_principal_is_not_selected() {
     assert!(setup.carried.contains(&acl("deny Group:x topic t")));
     setup.at_source.pop();
     setup.sync();
-    assert!(setup.reads("tim", "t"), "he has left the role");
+    assert!(setup.reads("tim", "t"), "the user has left the role");
 }
 
 #[test]
