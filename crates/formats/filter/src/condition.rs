@@ -644,6 +644,7 @@ mod tests {
         ] {
             let failure = Condition::parse(condition, false).expect_err(condition);
             assert!(failure.to_string().contains(reason), "{condition}: {failure}");
+            assert!(failure.to_string().contains("; example: "), "{condition}: {failure}");
         }
         let deep = "(".repeat(100_000);
         assert!(Condition::parse(&deep, false).expect_err("deep").to_string().contains("too deep"));

@@ -203,6 +203,7 @@ mod tests {
     fn unknown_letters_are_refused_with_the_known_ones() {
         let failure = Format::parse("%z").expect_err("refused");
         assert_eq!(failure.message(), "%z is not a format");
+        assert!(matches!(failure, Failure::Failed { hint: Some(hint), .. } if hint.contains("%k")));
         assert!(Format::parse("\\xzz").is_err());
         assert!(Format::parse("%").is_err());
     }

@@ -153,8 +153,16 @@ fn a_manifest_with_a_wrong_byte_is_not_believed() {
         let disk = pristine.crashed(Crash::Killed);
         disk.flip_bits(&path, at, 4).unwrap();
         let directory = open_directory(&disk);
-        let mut log = open_nth(&directory, 19).unwrap();
-        assert_eq!(read_values(&mut log).unwrap().len(), 19, "byte {at}");
+        for index in 0..LOGS {
+            let mut log = open_nth(&directory, index).unwrap();
+            assert_eq!(read_values(&mut log).unwrap().len(), index as usize, "byte {at}");
+        }
+        // Only a start that ignores the manifest has to read the partition directories.
+        let disk = pristine.crashed(Crash::Killed);
+        disk.flip_bits(&path, at, 4).unwrap();
+        let directory = open_directory(&disk);
+        forbid_visits(&disk);
+        assert!(open_nth(&directory, 19).is_err(), "byte {at}");
     }
 }
 

@@ -63,7 +63,7 @@ fn members_of_different_clients_share_a_group() {
     until_assigned(&mut members, |found| covers(found, &topic, partitions));
 }
 
-/// Cooperative rebalancing: a second member takes over partitions while the first keeps the rest.
+/// Cooperative rebalancing: members that use different clients share the partitions evenly.
 #[test]
 fn cooperative_members_hand_over_partitions_one_by_one() {
     let clients = [Client::Java, Client::ConfluentPython, Client::FranzGo, Client::JavaOlder];

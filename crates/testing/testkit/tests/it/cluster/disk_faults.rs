@@ -79,7 +79,7 @@ fn a_followers_segment_is_cut_short() {
     stage.finish();
 }
 
-/// A follower does not serve a corrupt log, and the other replicas continue. Once the corrupt
+/// The other replicas continue while a follower's log is corrupt. Once the corrupt
 /// replica is deleted, the follower copies everything from the leader.
 #[test]
 fn a_followers_segment_is_damaged() {
