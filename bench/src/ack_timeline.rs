@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_gap_is_the_longest_that_ended_after_the_moment() {
+    fn gaps_are_the_longest_ack_pauses_after_and_before_the_event() {
         assert_eq!(timeline().gaps(), Some((1.51, 0.01)));
         let later = Timeline { mark_us: 4_600_000, ..timeline() };
         assert_eq!(later.gaps(), Some((0.01, 1.51)));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_count_from_two_seconds_before_the_moment() {
+    fn windows_start_two_seconds_before_the_event() {
         let mut figures = Metrics::new();
         timeline().describe(&mut figures).unwrap();
         let points = points(&figures);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_the_client_wrote_them() {
+    fn ack_times_file_is_parsed_and_a_truncated_one_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("times");
         std::fs::write(&path, [1, 0, 0, 0, 0, 1, 0, 0]).unwrap();

@@ -311,14 +311,14 @@ mod tests {
         "keld;main;copy 300000000\nkeld;main;send;copy 300000000\nkeld;main 400000000\n";
 
     #[test]
-    fn functions_are_ordered_by_what_they_took_themselves() {
+    fn functions_are_sorted_by_self_time() {
         let figures = figures(&LOADS[0], FOLDED, "now");
         assert_eq!(figures["seconds"], 1.0);
         assert_eq!(figures["functions"], json!([["copy", 60.0], ["main", 40.0]]));
     }
 
     #[test]
-    fn a_graph_is_drawn_of_folded_stacks() {
+    fn folded_stacks_render_as_a_flame_graph() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("flame.svg");
         let load = LOADS.iter().find(|load| load.id == "latency").unwrap();

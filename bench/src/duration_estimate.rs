@@ -71,7 +71,7 @@ mod tests {
     const PLAN: Plan = Plan { quick: false, rounds: 2, minutes: 1, within: None, only: None };
 
     #[test]
-    fn a_run_takes_as_long_as_last_time_and_else_what_its_case_says() {
+    fn estimate_uses_the_last_wall_time_or_else_the_case_duration() {
         let folder = tempfile::tempdir().unwrap();
         let scenario = crate::scenarios::all()[0];
         let empty = Estimates::read(PLAN, folder.path());

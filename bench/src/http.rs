@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_head_is_known_once_it_is_whole() {
+    fn response_head_is_parsed_only_when_complete() {
         let answer = b"HTTP/1.1 404 Not Found\r\nContent-Length: 3\r\n\r\nabc";
         assert_eq!(Head::of(&answer[..20]).unwrap(), None);
         let head = Head::of(answer).unwrap().unwrap();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_posted_body_is_announced() {
+    fn post_request_sets_content_length() {
         let request = String::from_utf8(post("/a", "{}")).unwrap();
         assert!(request.starts_with("POST /a HTTP/1.1\r\n"), "{request}");
         assert!(request.ends_with("content-length: 2\r\n\r\n{}"), "{request}");

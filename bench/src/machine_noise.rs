@@ -130,7 +130,7 @@ mod tests {
     use super::verdict;
 
     #[test]
-    fn strangers_and_theft_make_a_run_void() {
+    fn background_load_and_cpu_steal_invalidate_a_run() {
         assert_eq!(verdict(0.04, 0.02, 0.01), None);
         assert!(verdict(0.2, 0.0, 0.0).unwrap().contains("20 %"));
         assert!(verdict(0.0, 0.3, 0.0).unwrap().contains("idle"));

@@ -109,7 +109,7 @@ mod tests {
     use super::{Measurement, Metrics, Subject, json};
 
     #[test]
-    fn a_line_is_read_as_it_was_written() {
+    fn measurement_round_trips_through_a_json_line() {
         let environment = json!({"load": 0.5}).as_object().cloned().unwrap_or_default();
         let measurement = Measurement {
             session: "2026-01-02T03:04:05Z".to_owned(),

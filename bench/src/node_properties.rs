@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_of_a_cluster_name_the_same_voters_and_listen_apart() {
+    fn cluster_nodes_share_the_voter_list_and_use_distinct_ports() {
         let identities = NodeIdentity::of_cluster(3).unwrap();
         let voters = value(&identities[0], "controller.quorum.voters");
         assert_eq!(voters.split(',').count(), 3);
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_keeps_one_replica_and_a_newcomer_does_not_vote() {
+    fn single_node_uses_one_replica_and_an_added_broker_is_not_a_controller() {
         let alone = NodeIdentity::of_cluster(1).unwrap().remove(0);
         assert_eq!(value(&alone, "offsets.topic.replication.factor"), "1");
         assert_eq!(value(&alone, "transaction.state.log.min.isr"), "1");

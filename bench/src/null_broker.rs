@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_have_the_partitions_they_were_made_with() {
+    fn topics_have_the_partition_count_they_were_created_with() {
         let (_, mut admin) = broker();
         admin.create_topic("some", 16, 1, &[("retention.ms", "1")]).unwrap();
         assert_eq!(admin.partitions_with_leader("some").unwrap(), 16);
@@ -490,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn large_and_small_requests_are_answered_and_batches_come_back() {
+    fn serves_large_and_small_produce_requests_and_fetches() {
         let (address, _) = broker();
         let address = address.to_string();
         let run = |words: &[&str]| {

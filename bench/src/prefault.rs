@@ -140,21 +140,21 @@ mod tests {
     use super::{BLOCK, PAGE, Probe, in_small_blocks, write_file};
 
     #[test]
-    fn whole_blocks_do_not_count_as_kept() {
+    fn small_block_total_excludes_whole_2_mib_blocks() {
         let text = "Node 0, zone   DMA32  1  0  0  0  0  0  0  0  0  7  7\n\
                     Node 0, zone  Normal  0  3  0  0  0  0  0  0  2  7  7\n";
         assert_eq!(in_small_blocks(text), 7 * PAGE + BLOCK);
     }
 
     #[test]
-    fn the_probe_writes_and_leaves_nothing() {
+    fn write_probe_measures_throughput_and_leaves_no_file() {
         let folder = tempfile::tempdir().unwrap();
         assert!(write_file(folder.path()).unwrap().0 > 0.0);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 
     #[test]
-    fn a_slow_page_cache_makes_a_run_void() {
+    fn a_slow_page_cache_invalidates_a_run() {
         assert!(Probe(0.3).void().is_some_and(|why| why.contains("0.30 GB/s")));
         assert_eq!(Probe(2.0).void(), None);
     }

@@ -217,7 +217,7 @@ mod tests {
     use super::{Cpu, Machine, kilobytes, parse_machine, parse_stat};
 
     #[test]
-    fn a_name_with_brackets_does_not_confuse() {
+    fn stat_parser_handles_parentheses_in_the_process_name() {
         let text = "42 (a) b (c) S 7 42 42 0 -1 4194304 1 2 3 4 150 250 9 8 20 0 5 0 1 1";
         let stat = parse_stat(text).unwrap();
         assert_eq!(stat.parent, 7);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_is_the_whole_machine() {
+    fn machine_cpu_times_come_from_the_first_line_of_proc_stat() {
         let machine = parse_machine("cpu  100 200 300 1000 50 10 20 30 5 0\ncpu0 1").unwrap();
         let wanted = Machine { busy: 6.0, interrupts: 0.3, steal: 0.3, all: 17.1, kernel: 0.0 };
         assert!((machine.all - wanted.all).abs() < 1e-9);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_with_units_are_bytes() {
+    fn kilobyte_fields_are_converted_to_bytes() {
         assert_eq!(kilobytes("Mem: 1 kB\nDirty:   12 kB", "Dirty:").unwrap(), 12 * 1024);
         assert!(kilobytes("Mem: 1 kB", "Dirty:").is_err());
     }

@@ -280,7 +280,7 @@ mod tests {
     use crate::scenario::{DEFAULTS, case};
 
     #[test]
-    fn order_turns_every_other_round() {
+    fn subject_order_is_reversed_every_other_round() {
         let case = case("x", true, &DEFAULTS, &["mb_s"], |_, _| Ok(Default::default()));
         let (a, b, c) = (Subject::KeldReplicated, Subject::Kafka, Subject::KeldFsync);
         assert_eq!(order(&case, 1), [Subject::NullBroker, a, b, c]);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_minutes_and_seconds() {
+    fn durations_are_formatted_as_minutes_and_seconds() {
         assert_eq!(minutes(125.2), "2:05");
     }
 }

@@ -113,21 +113,21 @@ mod tests {
     use super::{Ratio, Spread, median};
 
     #[test]
-    fn the_median_of_an_even_number_is_between() {
+    fn median_of_an_even_count_averages_the_middle_values() {
         assert_eq!(median(&[4.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(&[4.0, 1.0, 2.0, 3.0]), Some(2.5));
         assert_eq!(median(&[]), None);
     }
 
     #[test]
-    fn spread_has_the_ends() {
+    fn spread_reports_median_min_max_and_count() {
         let spread = Spread::of(&[5.0, 1.0, 3.0]).unwrap();
         assert_eq!((spread.median, spread.least, spread.most, spread.count), (3.0, 1.0, 5.0, 3));
         assert_eq!(Spread::of(&[]), None);
     }
 
     #[test]
-    fn ratios_are_taken_pair_by_pair() {
+    fn ratios_are_computed_per_pair() {
         // The machine was half as fast for the second pair, which does not affect the ratio.
         let ratio = Ratio::of(&[(200.0, 100.0), (100.0, 50.0), (220.0, 100.0)]).unwrap();
         assert_eq!(ratio.median, 2.0);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_interval_is_within_the_pairs_and_the_same_each_time() {
+    fn confidence_interval_is_deterministic_and_within_the_sample_range() {
         let pairs: Vec<(f64, f64)> = (0..9).map(|at| (80.0 + 5.0 * f64::from(at), 100.0)).collect();
         let ratio = Ratio::of(&pairs).unwrap();
         assert_eq!(ratio, Ratio::of(&pairs).unwrap());
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pair_or_none() {
+    fn ratio_handles_one_pair_no_pairs_and_a_zero_denominator() {
         let ratio = Ratio::of(&[(3.0, 2.0)]).unwrap();
         assert_eq!((ratio.low, ratio.median, ratio.high, ratio.pairs), (1.5, 1.5, 1.5, 1));
         assert_eq!(Ratio::of(&[(3.0, 0.0)]), None);

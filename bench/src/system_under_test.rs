@@ -177,7 +177,7 @@ mod tests {
     use super::Subject;
 
     #[test]
-    fn names_lead_back_to_subjects() {
+    fn subject_names_round_trip() {
         for subject in Subject::ALL {
             assert_eq!(Subject::named(subject.name()), Some(subject));
         }

@@ -407,7 +407,7 @@ mod tests {
     use super::{Metrics, derive, last_object};
 
     #[test]
-    fn rates_and_costs_follow_from_counts() {
+    fn rates_and_cpu_costs_are_derived_from_counters() {
         let mut figures = Metrics::new();
         for (key, value) in [
             ("bytes", 2e9),
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_object_counts() {
+    fn metrics_come_from_the_last_json_object_in_the_output() {
         let figures = last_object("{\"a\":1}\nword\n{\"a\":2,\"b\":\"text\"}\n").unwrap();
         assert_eq!(figures, Metrics::from([("a".to_owned(), 2.0)]));
         assert!(last_object("nothing").is_none());

@@ -115,7 +115,7 @@ mod tests {
     use super::{parsed, seconds_of_children};
 
     #[test]
-    fn processor_time_is_that_of_children_in_programs_and_in_the_kernel() {
+    fn cpu_time_is_the_user_and_system_time_of_child_processes() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194304 90 800 0 0 11100 22200 6000 300 20 0 1 0 5";
         assert_eq!(seconds_of_children(stat), Some(63));
         assert_eq!(seconds_of_children("7 (a) S 1"), None);

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn two_percent_more_fails_with_both_numbers() {
+    fn a_regression_above_two_percent_fails_and_reports_both_counts() {
         let baseline = counts(&[("a one", 10_000), ("b one", 10_000), ("c one", 10_000)]);
         let now = counts(&[("a one", 10_201), ("b one", 10_200), ("c one", 5_000)]);
         let (table, failures) = compare(&baseline, &now);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_without_a_counterpart_fail() {
+    fn steps_missing_from_the_baseline_or_the_current_run_fail() {
         let (_, failures) = compare(&counts(&[("old", 1)]), &counts(&[("new", 2)]));
         assert_eq!(
             failures,
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_comes_back_as_it_was_written() {
+    fn the_baseline_table_round_trips() {
         let held = counts(&[("a one", 1), ("b two", 22)]);
         let (toolchain, back) = read(&write("rustc 1", &held)).unwrap();
         assert_eq!((toolchain.as_str(), back), ("rustc 1", held));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_total_of_a_file_of_callgrind_is_read() {
+    fn the_total_is_parsed_from_callgrind_output() {
         assert_eq!(total("version: 1\nevents: Ir\n\ntotals: 2171\n"), Some(2171));
         assert_eq!(total("events: Ir\n"), None);
     }

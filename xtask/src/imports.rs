@@ -363,14 +363,14 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_may_know_its_module_but_in_strict_crates() {
+    fn a_parent_child_import_cycle_is_allowed_except_in_strict_crates() {
         let files = files(&[("", ""), ("a", "use b::B;"), ("a::b", "use super::A;")]);
         assert!(cycles(&graph(&files, false)).is_empty());
         assert_eq!(cycles(&graph(&files, true)).len(), 1);
     }
 
     #[test]
-    fn what_only_tests_name_does_not_count() {
+    fn test_only_imports_are_ignored() {
         let files = files(&[
             ("", ""),
             ("a", "#[cfg(test)]\nmod tests { use crate::b::B; fn f() { if x { } } }\nfn g() {}"),
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_the_broker_use_what_comes_before_them() {
+    fn broker_modules_may_import_only_lower_layers() {
         let problems = |from: &str, text: &str| {
             let others =
                 ["common", "common::fatal_error", "common::topic_metrics", "links", "node"];

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn edges_upwards_and_sideways_are_found() {
+    fn dependencies_on_a_higher_or_the_same_layer_are_reported() {
         assert_eq!(
             check(&package("keld-log", "keld-broker", None)),
             ["keld-log (layer 3) depends on keld-broker (layer 5)"]
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn sans_io_crates_stay_out_of_the_world() {
+    fn sans_io_crates_may_not_depend_on_io_crates() {
         assert_eq!(
             check(&package("keld-raft", "tokio", None)),
             ["keld-raft is sans-IO and may not depend on tokio"]

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expressions_are_kept_to() {
+    fn spdx_expressions_are_checked_against_the_allow_list() {
         let allowed = allowed("[licenses]\nallow = [\n  \"MIT\", \"ISC\",\n]").expect("a list");
         for good in ["MIT", "MIT/GPL-2.0", "(GPL-2.0 OR MIT) AND ISC", "ISC WITH LLVM-exception"] {
             assert!(is_allowed(good, &allowed), "{good}");

@@ -26,8 +26,12 @@ const DEFAULT: [&str; 7] = [
 /// The name filters of the admin, security and configuration tests. Unless the command line selects
 /// tests, these run twice: with combined broker and controller nodes, and with dedicated
 /// controllers.
-const IN_BOTH_LAYOUTS: [&str; 4] =
-    ["acls::", "security::", "script_replacements::the_scripts", "differential::keld_refuses"];
+const IN_BOTH_LAYOUTS: [&str; 4] = [
+    "acls::",
+    "security::",
+    "script_replacements::script_output",
+    "differential::authorization_and",
+];
 
 /// Runs the multi-node tests the requested number of times and prints how often each passed. Fails
 /// if any test failed.
@@ -168,7 +172,7 @@ mod tests {
     use super::{DEFAULT, Scenario, ScenarioResults, parsed};
 
     #[test]
-    fn results_and_silences_are_counted_by_scenario() {
+    fn results_and_longest_stalls_are_tracked_per_scenario() {
         let mut tally = ScenarioResults::default();
         let lines = [
             "running 2 tests",

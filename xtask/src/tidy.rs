@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sources_begin_with_their_purpose_and_hold_no_marks() {
+    fn source_files_need_a_module_doc_and_no_banned_markers_or_trailing_spaces() {
         assert_eq!(check_text("a.rs", "//! A.\nfn a() {}\n"), [""; 0]);
         assert_eq!(check_text("a.rs", "fn a() {}\n"), ["a.rs: must begin with `//!`"]);
         let marked = format!("//! A.\n// {}\n", BANNED[0].0);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn tests_that_documents_name_are_there() {
+    fn tests_referenced_in_documents_must_exist() {
         let check = |text: &str| {
             check_tests("docs/semantics.md", text, &|path| match path {
                 "a/b.rs" => "fn it_holds() {}".to_owned(),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn dependencies_need_a_line() {
+    fn every_external_dependency_must_be_documented() {
         let manifest = "[workspace.dependencies]\nkeld-a = \"1\"\nbytes = \"1\"\n\n# x\nsnap = \"1\"\n[profile.dev]\nx = 1\n";
         assert_eq!(
             check_dependencies(manifest, "| `bytes` | why |"),

@@ -87,7 +87,7 @@ mod tests {
     use super::values;
 
     #[test]
-    fn values_have_their_size_and_differ() {
+    fn values_have_the_requested_size_and_differ() {
         for json in [false, true] {
             let values = values(1024, json);
             assert!(values.iter().all(|value| (980..=1024).contains(&value.len())));

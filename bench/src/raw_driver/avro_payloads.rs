@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_written_as_avro_has_them() {
+    fn longs_are_encoded_as_zigzag_varints() {
         let written = |number| {
             let mut bytes = Vec::new();
             long(&mut bytes, number);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn values_begin_with_the_id_and_have_their_size() {
+    fn values_start_with_the_schema_id_and_have_the_requested_size() {
         let mut random = Random::new();
         for size in [256, 1024, 8191] {
             let value = value(7, size, 1_700_000_000_000, &mut random).unwrap();

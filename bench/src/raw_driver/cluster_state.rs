@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_and_those_in_sync_are_counted_over_all_topics() {
+    fn replicas_and_in_sync_replicas_are_counted_across_topics() {
         let partition = |replicas: &[i32], isr: &[i32]| MetadataResponsePartition {
             replica_nodes: replicas.to_vec(),
             isr_nodes: isr.to_vec(),

@@ -442,14 +442,14 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_loop_counts_every_answer_and_error() {
+    fn a_closed_loop_counts_every_response_and_error() {
         let outcome = outcome(90, None);
         assert_eq!((outcome.answered, outcome.errors, outcome.first_error), (90, 30, 7));
         assert_eq!(outcome.latencies.count(), 90);
     }
 
     #[test]
-    fn an_open_loop_sends_what_is_due() {
+    fn an_open_loop_paces_requests_at_the_target_rate() {
         let outcome = outcome(60, Some(20_000.0));
         assert_eq!((outcome.answered, outcome.errors), (60, 20));
         // The last request was due 59 intervals after the first.

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_those_of_what_was_recorded() {
+    fn quantiles_match_the_recorded_samples() {
         let mut latencies = Latencies::new();
         for microseconds in 1..=1000 {
             latencies.record(Duration::from_micros(microseconds));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_latency_beyond_the_longest_counts_as_the_longest() {
+    fn a_latency_above_the_maximum_is_clamped() {
         let mut latencies = Latencies::new();
         latencies.record(LATENCY_MAX * 3);
         assert!(latencies.at_ms(1.0) < 301_000.0);

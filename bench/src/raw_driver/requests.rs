@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn the_offset_of_a_template_is_the_one_set() {
+    fn set_offset_patches_fetch_and_offset_commit_templates() {
         let limits = FetchLimits { partition_bytes_max: 65_536, wait_ms_max: 500 };
         let mut template = fetch("topic", 7, limits).unwrap();
         template.set_offset(4_711);
@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn places_of_replicas_stand_for_the_numbers() {
+    fn replica_assignments_replace_partition_count_and_replication_factor() {
         let topic = |replicas| NewTopic {
             name: "t".to_owned(),
             partitions: 2,
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_the_size_asked_for_and_words_compress() {
+    fn values_have_the_requested_size_and_word_payloads_compress() {
         let mut random = Random::new();
         assert_eq!(random.value(Payload::Random, 100).len(), 100);
         let words = random.value(Payload::Words, 1024);

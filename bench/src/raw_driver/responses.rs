@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_produce_answer_tells_error_and_offset() {
+    fn produce_response_yields_error_code_and_base_offset() {
         let partition = PartitionProduceResponse {
             index: 4,
             error_code: ErrorCode::from_code(6),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fetch_answer_is_walked_batch_by_batch() {
+    fn fetch_response_yields_only_complete_batches() {
         let batch = record_batch(3, 10, 1).unwrap();
         let mut records = batch.to_vec();
         records.extend_from_slice(&batch);

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_refused_stays_to_be_asked() {
+    fn partitions_with_a_produce_error_do_not_count_as_accepted() {
         let partition = |index, code| PartitionProduceResponse {
             index,
             error_code: ErrorCode::from_code(code),

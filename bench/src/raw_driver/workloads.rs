@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn produce_takes_the_partitions_in_turn() {
+    fn produce_cycles_through_partitions_round_robin() {
         let frames = vec![vec![1], vec![2], vec![3]];
         let mut load = Prepared { frames, turn: 0, kind: Kind::Produce };
         let turns: Vec<_> = (0..5).filter_map(|_| load.next(0, now())).collect();
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_counts_from_when_it_was_due_until_it_was_read() {
+    fn end_to_end_latency_is_recorded_when_the_record_is_fetched() {
         let batch = requests::record_batch(1, 10, 0).unwrap();
         let began = now();
         let mut load = EndToEnd::new(EndToEndParts {

@@ -142,7 +142,7 @@ mod tests {
     use super::{range, split_partitions, ticks};
 
     #[test]
-    fn axes_have_round_numbers_within_their_ends() {
+    fn axis_ticks_are_round_numbers_within_the_range() {
         assert_eq!(range([2.0, 0.5, 1.0].into_iter()), (0.5 / 1.3, 2.0 * 1.3));
         let near = ticks(0.4, 6.0);
         assert_eq!(near.len(), 4);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_partitions_is_taken_out_of_a_name() {
+    fn partition_count_is_parsed_from_a_case_name() {
         let split = |name| split_partitions(name);
         assert_eq!(split("1,000 partitions, raw"), Some((1000.0, ", raw".to_owned())));
         assert_eq!(split("raw, 16 partitions"), Some((16.0, ", raw".to_owned())));

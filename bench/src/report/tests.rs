@@ -52,7 +52,7 @@ fn only_the_latest_session_counts() {
 }
 
 #[test]
-fn a_void_attempt_is_replaced_and_void_rounds_do_not_count() {
+fn a_retry_replaces_an_invalid_attempt_and_invalid_rounds_are_ignored() {
     let mut lines = lines();
     lines[1].void = Some("others".to_owned());
     let mut again = lines[1].clone();
@@ -71,7 +71,7 @@ fn a_void_attempt_is_replaced_and_void_rounds_do_not_count() {
 }
 
 #[test]
-fn a_subject_with_void_runs_only_is_marked() {
+fn a_subject_with_only_invalid_runs_is_marked_noisy() {
     let mut lines = lines();
     for line in lines.iter_mut().filter(|line| line.subject == Subject::Kafka) {
         line.void = Some("others".to_owned());
@@ -82,7 +82,7 @@ fn a_subject_with_void_runs_only_is_marked() {
 }
 
 #[test]
-fn goals_are_judged_by_the_direction_of_their_figure() {
+fn goal_verdicts_depend_on_whether_higher_or_lower_is_better() {
     let goal_results = result(&lines()).goal_results();
     let words: Vec<_> = goal_results.iter().map(|one| (one.wanted.as_str(), one.verdict)).collect();
     assert_eq!(
@@ -97,7 +97,7 @@ fn goals_are_judged_by_the_direction_of_their_figure() {
 }
 
 #[test]
-fn a_goal_of_the_second_comparison_says_whose_it_is() {
+fn a_goal_of_the_second_comparison_names_its_subject_in_the_title() {
     let mut lines = lines();
     lines.push(line("2026-01-02", Subject::KeldFsync, 1, 90.0));
     let case = one_case().second_goal("mb_s", 1.0);
@@ -121,7 +121,7 @@ fn the_table_shows_medians_and_ratios_and_the_terminal_shows_goals() {
 }
 
 #[test]
-fn only_the_blocks_of_a_page_change() {
+fn fill_replaces_only_the_marked_blocks_of_a_page() {
     let blocks = [("a".to_owned(), "new\n".to_owned())];
     let page = "before\n<!-- bench: a -->\nold\n<!-- /bench -->\nafter\n";
     let filled = "before\n<!-- bench: a -->\n\nnew\n\n<!-- /bench -->\nafter\n";
@@ -146,7 +146,7 @@ fn a_failover_is_drawn_as_a_time_line() {
 }
 
 #[test]
-fn figures_are_shown_with_the_digits_that_matter() {
+fn values_are_rounded_to_significant_digits() {
     let shown = |key: &str, value| shown(metric(key).unwrap(), value);
     assert_eq!(shown("mb_s", 1234.4), "1,234");
     assert_eq!(shown("mb_s", 2.83), "2.8");

@@ -142,7 +142,7 @@ mod tests {
     use super::Event;
 
     #[test]
-    fn it_happens_to_the_leader_or_to_the_controller_that_holds_nothing() {
+    fn failure_targets_the_leader_or_a_controller_without_replicas() {
         assert_eq!(Event::LeaderKilled.places(1), (vec![2, 3, 1], 2));
         assert_eq!(Event::LeaderAndControllerKilled.places(3), (vec![3, 1, 2], 3));
         assert_eq!(Event::ControllerKilled.places(2), (vec![1, 3], 2));

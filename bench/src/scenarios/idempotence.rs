@@ -80,7 +80,7 @@ mod tests {
     use super::{Metrics, loss};
 
     #[test]
-    fn loss_is_a_share_of_the_plain_rate() {
+    fn throughput_loss_is_a_percentage_of_the_non_idempotent_rate() {
         let rate = |value: f64| Metrics::from([("mb_s".to_owned(), value)]);
         assert!((loss(&rate(400.0), &rate(300.0)) - 25.0).abs() < 1e-9);
         assert_eq!(loss(&rate(400.0), &rate(410.0)), 0.0);

@@ -133,7 +133,7 @@ mod tests {
     use super::off_percent;
 
     #[test]
-    fn too_slow_is_as_far_off_as_too_fast() {
+    fn rate_deviation_is_symmetric() {
         assert!((off_percent(112.5, 125.0) - 10.0).abs() < 1e-9);
         assert!((off_percent(137.5, 125.0) - 10.0).abs() < 1e-9);
     }

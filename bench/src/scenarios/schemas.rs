@@ -223,7 +223,7 @@ mod tests {
     use super::schema;
 
     #[test]
-    fn no_two_schemas_are_alike() {
+    fn generated_schemas_differ_by_index() {
         assert!(schema(7).contains("Event7"));
         assert_ne!(schema(1), schema(2));
     }

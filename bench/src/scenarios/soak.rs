@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drift_is_that_of_the_ends_without_the_first_window() {
+    fn drift_compares_early_and_late_windows_and_skips_the_first() {
         let near = |left: Option<f64>, right: f64| (left.unwrap() - right).abs() < 1e-9;
         assert!(near(drift(&[90.0, 10.0, 10.0, 10.0, 11.0, 11.0, 11.0]), 10.0));
         assert!(near(drift(&[1.0, 5.0]), 0.0));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_are_summed_and_kept() {
+    fn summary_aggregates_windows_and_keeps_per_window_metrics() {
         let window = |p999: f64, files: f64| {
             Metrics::from([
                 ("bytes".to_owned(), 10.0),

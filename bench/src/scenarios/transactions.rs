@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runs_are_joined_by_their_sums() {
+    fn merged_runs_compute_throughput_from_total_bytes_and_time() {
         let run = |seconds: f64, commit: f64| {
             Metrics::from([
                 ("bytes".to_owned(), 3e8),

@@ -366,7 +366,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_written_file_reads_back() {
+    fn properties_file_round_trips() {
         let properties: Properties =
             [("log.dirs", "/a b/c\\d"), ("x", "1=2:3"), ("empty", "")].into_iter().collect();
         assert_eq!(Properties::parse(&file(&properties)), Ok(properties));

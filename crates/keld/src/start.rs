@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oauth_allow_list_of_the_jvm_options_does_not_replace_the_files() {
+    fn jvm_oauth_allow_list_does_not_override_an_existing_property() {
         let option = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
         let mut properties = Properties::default();
         for urls in ["http://a/keys,file:/b", "http://other/keys"] {

@@ -76,13 +76,13 @@ mod tests {
     }
 
     #[test]
-    fn version_1_keeps_its_bytes() {
+    fn version_1_encoding_is_stable() {
         assert_eq!(encode(&decode::<Mark>(&wrapped(MARK)).unwrap()), wrapped(MARK));
         assert_eq!(encode(&decode::<Metadata>(&wrapped(METADATA)).unwrap()), wrapped(METADATA));
     }
 
     #[test]
-    fn every_changed_byte_and_every_truncation_is_noticed() {
+    fn every_corrupted_byte_and_every_truncation_is_detected() {
         let bytes = wrapped(MARK);
         for position in 0..bytes.len() {
             let mut changed = bytes.clone();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_refused_by_number() {
+    fn a_newer_version_is_rejected_with_its_version_number() {
         let error = decode::<Mark>(br#"{"version":2,"crc32c":0,"body":{}}"#).unwrap_err();
         assert_eq!(error, DecodeError::Version(2));
     }

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_and_long_responses_are_read_as_they_were_written() {
+    fn queries_and_long_responses_round_trip() {
         let query = CatalogQuery::Plan(PlanRequest { at_ms: Some(7), ..PlanRequest::default() });
         assert_eq!(CatalogQuery::parse(&query.to_string()), Some(query));
         let response = CatalogResponse::Failed(Problem::new("☃".repeat(30_000), ""));

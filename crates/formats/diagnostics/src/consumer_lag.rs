@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_the_query_is_not_one_without_lag() {
+    fn an_unsupported_lag_query_is_distinct_from_an_empty_report() {
         assert_eq!(DiagnosticsResponse::parse(&DiagnosticsQuery::Lag, &[]), None);
         let empty = DiagnosticsResponse::Lag(LagReport::default());
         assert_eq!(DiagnosticsResponse::parse(&DiagnosticsQuery::Lag, &empty.lines()), Some(empty));

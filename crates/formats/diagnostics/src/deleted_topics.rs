@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stored_lines_keep_their_bytes() {
+    fn stored_line_format_is_stable() {
         let lines = [
             r#"{"broker":{"grace_ms":5,"removing":0}}"#,
             r#"{"topic":{"topic":"a","id":"x","deleted_ms":1,"expires_ms":6,"partitions":1,"bytes":9,"is_evicted":false,"is_undeleted":false,"lacks_offsets":false}}"#,

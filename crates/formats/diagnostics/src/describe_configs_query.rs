@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_are_read_as_they_were_written() {
+    fn queries_round_trip() {
         let name = || "a.b c/☃".to_owned();
         for question in [
             DiagnosticsQuery::Sizes,

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_is_near_enough() {
+    fn one_byte_encoding_is_accurate_to_six_percent() {
         for value in [0, 1, 2, 3, 10, 999, 1_000_000, 123_456_789_012] {
             let off = unpacked(packed(value)).abs_diff(value) as f64;
             assert!(off <= value as f64 * 0.06 + 0.5, "{value}: {}", unpacked(packed(value)));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_kept_and_no_more() {
+    fn history_is_retained_for_24_hours() {
         let topic = Subject::Topic("orders".to_owned());
         let mut days = MetricHistory::new(10);
         days.add(5, &topic, "written", 3);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_go_first() {
+    fn series_with_the_smallest_values_are_evicted_first() {
         let group = |number: u64| Subject::Group(number.to_string());
         let mut days = MetricHistory::new(2);
         for number in 1..=4 {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_known_since_when() {
+    fn since_returns_when_the_condition_last_became_true() {
         let day = MetricSeries { figure: String::new(), first: 100, values: vec![9, 0, 8, 9] };
         assert_eq!(day.since(|value| value > 0), Some(102 * MINUTE_MS));
         assert_eq!(day.since(|value| value > 8), Some(103 * MINUTE_MS));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_tell_of_the_same_minutes() {
+    fn series_are_merged_minute_by_minute() {
         let day = |first, values: &[u64]| MetricSeries {
             figure: "written".to_owned(),
             first,

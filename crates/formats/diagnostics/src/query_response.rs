@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn released_queries_and_responses_keep_their_bytes() {
+    fn released_query_and_response_formats_are_stable() {
         round_trip(
             "keld.figures.sizes",
             &[
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn no_lines_are_not_a_node_without_topics() {
+    fn an_empty_response_is_distinct_from_a_node_without_topics() {
         assert_eq!(DiagnosticsResponse::parse(&DiagnosticsQuery::Sizes, &[]), None);
         let empty = round_trip("keld.figures.sizes", &[r#"{"topics":0}"#]);
         assert_eq!(empty, DiagnosticsResponse::Sizes(Vec::new()));

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slowest_of_an_hour_are_kept() {
+    fn the_slowest_requests_of_the_last_hour_are_kept() {
         let mut slowest = SlowRequestLog::default();
         let thresholds: Vec<Duration> =
             (1..=12).map(|number| slowest.add(request(number, disk(number * 10)))).collect();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn quotas_leave_room_for_others() {
+    fn throttled_requests_do_not_evict_other_slow_requests() {
         let mut slowest = SlowRequestLog::default();
         let quota = |ms: u32| LatencyBreakdown { quota: MS * ms, ..LatencyBreakdown::default() };
         slowest.add(request(1, disk(50)));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_known_again_when_it_is_sent() {
+    fn response_send_time_is_added_to_the_matching_request() {
         let mut slowest = SlowRequestLog::default();
         slowest.add(request(5, disk(50)));
         for (connection, since, took) in [(2, 955, 1), (1, 980, 2), (1, 950, 3), (1, 956, 4)] {

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_surely_has_nothing_is_left_out() {
+    fn only_batches_without_a_matching_record_are_skipped() {
         let values = [r#"{"a":1}"#, "disk failed"];
         for (patterns, conditions, is_left_out) in [
             (&["failed"][..], &[][..], false),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_doubt_goes_to_the_reader() {
+    fn corrupt_oversized_and_out_of_range_batches_are_not_skipped() {
         let mut sieve = sieve(&[], &[".a = 2"]).expect("a search");
         let plain = |first| batch(first, &["a", "b"], Compression::None);
         assert!(leaves_out(&mut sieve, &plain(18)));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn large_patterns_are_not_compiled_for_strangers() {
+    fn oversized_and_invalid_patterns_are_rejected() {
         assert!(sieve(&[r"user-\w+"], &[]).is_some());
         assert!(sieve(&[r"\w{50}"], &[]).is_none());
         assert!(sieve(&[], &[&[r"key ~ '\w'"; 20].join(" or ")]).is_none());

@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_look_at_every_part_of_a_record() {
+    fn conditions_can_match_every_part_of_a_record() {
         for condition in [
             "key = eu-7",
             "key ~ ^eu-",
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn words_and_missing_fields_are_unordered_against_numbers() {
+    fn strings_and_missing_fields_are_unordered_against_numbers() {
         for condition in [
             "key > 5",
             "key < 5",
@@ -629,7 +629,7 @@ mod tests {
     }
 
     #[test]
-    fn syntax_errors_come_with_an_example() {
+    fn syntax_errors_state_the_cause() {
         for (condition, reason) in [
             ("", "an operand is missing at the end"),
             ("vlaue = 5", "`vlaue` is not an operand; did you mean value?"),

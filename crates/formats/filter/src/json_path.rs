@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_dots_are_found_changed_and_taken() {
+    fn keys_with_dots_can_be_read_updated_and_removed() {
         let mut value = json!({ "a": { "b.c": [1, { "d": 2 }] }, "a.x": 3 });
         assert_eq!(path(".a.b.c[1].d").get(&value), Some(&json!(2)));
         assert_eq!(path(".a.x").get(&value), Some(&json!(3)));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_on_the_way_is_made_and_nothing_is_replaced() {
+    fn put_creates_missing_parents_and_rejects_parents_of_the_wrong_type() {
         let mut value = json!({ "a": 1 });
         path(".b.c").put(&mut value, json!(2)).expect("made");
         assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_queries_and_responses_keep_their_bytes() {
+    fn released_query_and_response_formats_are_stable() {
         let released: [(&str, &[&str]); 3] = [
             (
                 "keld.link.west.status",

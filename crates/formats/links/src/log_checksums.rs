@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_is_the_name_of_an_option() {
+    fn digest_query_round_trips_as_a_config_name() {
         let partition = TopicPartition::new(TopicName::new("a.b"), PartitionIndex::new(3));
         let query = DigestQuery { partition, from: Offset::new(5), to: Offset::new(9), each: 16 };
         assert_eq!(query.to_string(), "keld.log.digest.3.5.9.16.a.b");
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_adds_up_to_the_same_however_it_is_read() {
+    fn digest_is_the_same_whether_computed_at_once_or_in_parts() {
         let batches: Vec<_> = (0..10).map(|at| batch(at * 3, 3, 7)).collect();
         let mut whole = Digest::new(Offset::ZERO, 10);
         batches.iter().for_each(|batch| whole.add(batch));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_that_changed_is_in_its_stretch() {
+    fn a_changed_batch_alters_only_the_checksum_of_its_offset_range() {
         let sum = |changed: Option<DigestedBatch>| {
             let mut digest = Digest::new(Offset::ZERO, 10);
             for at in 0..10 {

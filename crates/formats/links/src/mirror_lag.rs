@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_catch_up_keeps_few_confirmations() {
+    fn pending_confirmations_stay_bounded_during_a_long_catch_up() {
         let mut progress = Progress::new(at(0));
         progress.fetched(at(0), LeaderEpoch::new(1), Offset::ZERO);
         for second in 1..=1000 {

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cluster_is_above_its_source_and_apart_from_others() {
+    fn mirror_epoch_exceeds_the_source_epoch_and_differs_per_cluster() {
         let epoch = |source, cluster| epoch_above(LeaderEpoch::new(source), cluster).get();
         let (west, east) = (epoch(7, "west"), epoch(7, "east"));
         assert!(west != east && west > 7 && west < 2 * MILLION, "{west} {east}");

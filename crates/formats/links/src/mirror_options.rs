@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_parsed_from_topic_options() {
+    fn mirror_options_are_parsed_from_topic_configs() {
         let options = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
             let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
             pairs.iter().map(owned).collect()

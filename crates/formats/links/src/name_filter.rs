@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_stand_for_any_letters() {
+    fn wildcard_matches_any_characters() {
         for (pattern, fitting, other) in [
             ("orders", "orders", "orders2"),
             ("orders*", "orders", "order"),
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_excluded_is_not_meant() {
+    fn exclude_patterns_override_include_patterns() {
         let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let choice = NameFilter::new(&list(&["orders*", "pay"]), &list(&["*-test"]));
         assert!(choice.has("orders") && choice.has("orders-eu") && !choice.has("orders-test"));

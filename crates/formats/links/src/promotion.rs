@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_unknown_lets_a_promotion_through() {
+    fn unknown_or_incomplete_state_blocks_promotion() {
         let after_a_while = |named: &[&str], status: LinkStatus| {
             observe(named, &vec![status; 5]).pop().unwrap_or_default()
         };

@@ -112,7 +112,7 @@ mod tests {
     const ID: &str = "qJ8oL0l0RkCkKmSvbSjSZQ";
 
     #[test]
-    fn origins_are_read_as_they_were_written() {
+    fn origins_round_trip() {
         let text = format!("orders:{ID}:0-10,7-7;orders.v2:{ID}");
         let origins = Origins::parse(&text).expect("valid");
         assert_eq!(origins.to_string(), text);

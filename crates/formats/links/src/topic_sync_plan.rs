@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn mirrors_are_made_grow_and_stop_when_their_source_is_another() {
+    fn mirrors_are_created_expanded_and_stopped_when_the_source_is_recreated() {
         let here = [("orders", mirror(Some("west"), Some(1), 1_000_000))];
         assert_eq!(outcome("", &[source("orders", 1, 2, 5)], &here), Vec::<String>::new());
         assert_eq!(outcome("", &[source("orders", 1, 3, 5)], &here), ["orders: grow to 3"]);
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_taken_are_left_alone() {
+    fn existing_topics_not_owned_by_the_link_are_not_modified() {
         let topics = [source("orders", 1, 2, 5)];
         let taken = |held| outcome("", &topics, &[("orders", held)]);
         assert_eq!(taken(mirror(None, None, 0)), ["orders: Taken"]);

@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_and_markers_have_kafkas_bytes() {
+    fn control_keys_and_transaction_markers_match_kafkas_encoding() {
         assert_eq!(&ControlRecordType::Commit.key()[..], [0, 0, 0, 1]);
         assert_eq!(&ControlRecordType::KRaftVoters.key()[..], [0, 0, 0, 6]);
         let marker = EndTxnMarker { committed: true, coordinator_epoch: 7 };
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn later_versions_and_types_are_read_and_short_ones_refused() {
+    fn newer_versions_and_unknown_types_parse_and_short_records_are_rejected() {
         let parse = ControlRecordType::parse_key;
         assert_eq!(parse(&[0, 9, 0, 0, 1, 2]), Ok(ControlRecordType::Abort));
         assert_eq!(parse(&[0, 0, 0, 77]), Ok(ControlRecordType::Unknown(77)));

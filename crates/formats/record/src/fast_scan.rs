@@ -211,7 +211,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn a_good_record_has_the_outline_of_the_slow_pass(
+        fn fast_and_slow_paths_read_the_same_metadata_from_valid_records(
             timestamp_delta in prop_oneof![any::<i64>(), -70i64..70, -9_000i64..9_000],
             offset_delta in prop_oneof![any::<i32>(), 0i32..9_000],
             key in field(),
@@ -238,7 +238,7 @@ mod tests {
         }
 
         #[test]
-        fn what_it_takes_the_slow_pass_takes_as_well(bytes in prop_oneof![
+        fn input_accepted_by_the_fast_path_is_accepted_by_the_slow_path(bytes in prop_oneof![
             prop::collection::vec(any::<u8>(), 0..40),
             prop::collection::vec(0u8..20, 0..40),
         ]) {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_lies_about_its_length_is_left_to_the_slow_pass() {
+    fn a_wrong_record_length_is_rejected_by_the_fast_and_slow_paths() {
         let mut out = BytesMut::new();
         let parts = RecordParts {
             timestamp_delta: 1,

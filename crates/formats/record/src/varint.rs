@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_agree_with_what_is_written() {
+    fn computed_lengths_match_encoded_lengths() {
         for value in [0, -1, 1, 63, -64, 64, -65, 8191, -8192, 8192, i32::MAX, i32::MIN] {
             let mut out = BytesMut::new();
             put_varint(&mut out, value);

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn indexes_are_zigzag_numbers_and_zero_stands_for_the_first() {
+    fn message_indexes_are_zigzag_varints_and_zero_means_the_first_message() {
         assert_eq!(message_indexes(&[0, 9]), Some((vec![0], &[9][..])));
         assert_eq!(message_indexes(&[4, 2, 0, 9]), Some((vec![1, 0], &[9][..])));
         assert_eq!(message_indexes(&[2]), None);

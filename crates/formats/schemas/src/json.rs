@@ -523,7 +523,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_written_as_jackson_writes_them() {
+    fn serialized_json_matches_jackson() {
         let cases = [
             ("\u{feff} { \"b\" : [ 1 , 2.50 ] ,\r\n\"a\":null }", r#"{"b":[1,2.5],"a":null}"#),
             (r#""\u0001\u001f\n\/é\ud83d\ude00""#, "\"\\u0001\\u001F\\n/é😀\""),

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn misspelt_names_find_the_meant_one() {
+    fn misspelt_names_suggest_the_nearest_match() {
         let names = ["log.dirs", "log.dir", "listeners", "num.partitions"];
         assert_eq!(nearest("log.drs", names), Some("log.dirs"));
         assert_eq!(nearest("lsiteners", names), Some("listeners"));

@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accepts_and_refuses_as_kafka_does() {
+    fn topic_name_validation_matches_kafka() {
         for good in ["a", "A.b_c-9", &"x".repeat(249)] {
             assert!(good.parse::<TopicName>().is_ok(), "{good}");
         }

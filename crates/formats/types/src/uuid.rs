@@ -127,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_text_has_version_and_variant() {
+    fn hyphenated_form_shows_version_and_variant_bits() {
         let id = Uuid::version_4([0xff; 16]);
         assert_eq!(id.hyphenated(), "ffffffff-ffff-4fff-bfff-ffffffffffff");
         assert_eq!(Uuid::ONE.hyphenated(), "00000000-0000-0000-0000-000000000001");
     }
 
     #[test]
-    fn refuses_what_is_no_uuid() {
+    fn rejects_invalid_uuid_strings() {
         for text in ["", "short", "AAAAAAAAAAAAAAAAAAAAA!", "AAAAAAAAAAAAAAAAAAAAAAAA"] {
             assert!(text.parse::<Uuid>().is_err(), "{text}");
         }

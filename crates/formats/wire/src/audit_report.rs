@@ -43,7 +43,7 @@ mod tests {
     use crate::{Decode, Decoder, Encode, Encoder};
 
     #[test]
-    fn an_account_arrives_where_it_was_asked_for() {
+    fn audit_report_can_be_requested_and_round_trips_in_the_envelope() {
         let mut asked = EnvelopeRequest::default();
         assert!(!asked.wants_audit_report());
         asked.request_audit_report();

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_offset_is_read_as_it_was_written() {
+    fn expected_offset_round_trips() {
         let data = PartitionProduceData::default();
         assert_eq!(data.expected_offset(), None);
         let mut data = data.with_expected_offset(Offset::new(7));

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sought_is_read_as_it_was_written_or_not_at_all() {
+    fn filter_round_trips_and_malformed_or_oversized_filters_are_ignored() {
         let sought = |pattern: &str| FetchFilter {
             patterns: vec![Str::from(pattern), Str::from("☃")],
             conditions: vec![Str::from(".a = 1")],
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_out_is_read_as_it_was_told() {
+    fn skipped_records_field_round_trips() {
         let sifted = SkippedRecords { next: Offset::new(9), records: 8, bytes: 1 << 40 };
         let mut data = PartitionData::default();
         assert_eq!(data.sifted(), None);

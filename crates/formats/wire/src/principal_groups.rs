@@ -38,7 +38,7 @@ mod tests {
     use crate::{Decode, Encode};
 
     #[test]
-    fn groups_arrive_whatever_letters_they_have() {
+    fn group_names_with_control_characters_round_trip() {
         let groups = ["staff", "on\ncall\0", ""].map(str::to_owned);
         let mut told = DefaultPrincipalData::default();
         assert_eq!(told.groups().expect("none"), Vec::<String>::new());

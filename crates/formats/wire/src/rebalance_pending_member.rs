@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_awaited_where_it_is_said() {
+    fn pending_member_flag_defaults_to_false_and_can_be_set() {
         let member = DescribedGroupMember::default();
         assert!(!member.is_awaited());
         assert!(member.awaited().is_awaited());

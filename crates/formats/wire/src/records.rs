@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_in_one_part_are_shared_and_in_several_are_joined() {
+    fn to_bytes_shares_a_single_part_and_concatenates_several() {
         let bytes = Bytes::from_static(b"abc");
         let mut records = Records::from(bytes.clone());
         assert_eq!(records.to_bytes().map(|all| all.as_ptr()), Some(bytes.as_ptr()));

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_utf8_becomes_a_text() {
+    fn from_utf8_accepts_only_valid_utf8() {
         assert!(Str::from_utf8(Bytes::from_static(&[b'a', 0xff])).is_err());
         let text = Str::from_utf8(Bytes::from_static("größe".as_bytes())).expect("UTF-8");
         assert_eq!(text, "größe");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_of_texts_is_searched_by_plain_text() {
+    fn map_keys_can_be_looked_up_by_string_slice() {
         let map = BTreeMap::from([(Str::from("a"), 1), (Str::from_static("b"), 2)]);
         assert_eq!(map.get("b"), Some(&2));
         assert_eq!(map.get("c"), None);

@@ -38,7 +38,7 @@ mod tests {
     use crate::{Decode, Decoder, Encode, Encoder};
 
     #[test]
-    fn troubled_replicas_arrive_where_there_are_tagged_fields() {
+    fn unhealthy_replicas_round_trip_in_a_tagged_field() {
         let mut told = DescribeLogDirsResult::default();
         told.set_troubled(&[]);
         assert!(told.unknown_tagged_fields.is_empty());

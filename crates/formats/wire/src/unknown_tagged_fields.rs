@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_stand_in_order_and_the_last_value_wins() {
+    fn fields_are_sorted_by_tag_and_the_last_value_wins() {
         let mut fields = TaggedFields::default();
         assert!(fields.is_empty());
         for (tag, value) in [(5, "a"), (2, "b"), (9, "c"), (5, "d")] {
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn they_take_one_word_in_every_struct() {
+    fn tagged_fields_struct_is_pointer_sized() {
         assert_eq!(size_of::<TaggedFields>(), size_of::<usize>());
     }
 }

@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_variables_are_names_of_options() {
+    fn environment_variable_names_map_to_option_names() {
         let option = |name: &str| Kind::Option(name.to_owned());
         for (name, expected) in [
             ("KAFKA_LOG_RETENTION_HOURS", option("log.retention.hours")),

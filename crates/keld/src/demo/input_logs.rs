@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_logs_and_leaves_out_the_rest() {
+    fn finds_log_files_and_skips_empty_and_other_files() {
         let dir = tempfile::tempdir().expect("temporary directory");
         for (name, text) in
             [("a.log", "one\ntwo\n"), ("b.bin", "x"), ("empty.log", ""), ("syslog", "three\n")]
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_read_the_same_however_they_were_saved() {
+    fn utf8_utf16_and_latin1_logs_decode_to_the_same_text() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("a.log");
         let text = "web sshd[33]: für José\nlast";

@@ -27,7 +27,7 @@ impl Folder {
 }
 
 #[test]
-fn a_folder_is_applied_and_applied_again() {
+fn applying_a_directory_is_idempotent_and_picks_up_changes() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let folder = Folder::new(dir.path());
@@ -67,7 +67,7 @@ fn plan_of(told: &str) -> String {
 }
 
 #[test]
-fn users_rights_quotas_and_schemas_are_applied() {
+fn users_acls_quotas_and_schemas_are_applied() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start_with(&dir.path().join("data"), &WITH_RIGHTS);
     let folder = Folder::new(dir.path());

@@ -19,7 +19,7 @@ fn records(dev: &Dev, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_topic_is_saved_and_brought_back() {
+fn a_topic_round_trips_through_save_and_load() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let file = dir.path().join("orders.keld");

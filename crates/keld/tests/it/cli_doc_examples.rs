@@ -15,7 +15,7 @@ fn of_tree(path: &str) -> String {
 }
 
 #[test]
-fn everyday_tasks_are_one_line_each() {
+fn documented_cli_examples_run_successfully() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start_with(&dir.path().join("data"), &WITH_RIGHTS);
     do_all(Path::new(KELD), dir.path(), &dev.address);
@@ -23,7 +23,7 @@ fn everyday_tasks_are_one_line_each() {
 }
 
 #[test]
-fn the_configuration_that_comes_with_it_starts_a_node() {
+fn the_bundled_server_properties_starts_a_node() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let file = dir.path().join("server.properties");
     let (port, controller, http) = (free_port(), free_port(), free_port());

@@ -101,12 +101,12 @@ fn run_with_dev_broker(name: &str, start: &str) -> String {
 }
 
 #[test]
-fn the_quick_start_prints_what_it_shows() {
+fn quick_start_output_matches_the_docs() {
     run_with_dev_broker("get-started/quick-start.md", "keld dev");
 }
 
 #[test]
-fn the_tutorial_prints_what_it_shows() {
+fn tutorial_output_matches_the_docs() {
     let printed = run_with_dev_broker("get-started/tutorial.md", "keld dev --data shop-data");
     for result in ["exit status 1", "revenue at 12:01: 121.95 EUR", "carts: 1, worth 24.50 EUR"] {
         assert!(printed.contains(result), "no {result} in\n{printed}");

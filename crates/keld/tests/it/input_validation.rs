@@ -18,7 +18,7 @@ fn properties(data: &str) -> String {
 }
 
 #[test]
-fn the_data_goes_where_the_file_says_however_it_was_saved() {
+fn log_dirs_is_honoured_in_any_config_file_encoding() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let file = dir.path().join("server.properties");
     let format = |bytes: &[u8]| -> Output {
@@ -70,7 +70,7 @@ fn pipe(address: &str, arguments: &[&str], input: &[u8]) -> String {
 }
 
 #[test]
-fn a_topic_is_copied_record_by_record_and_words_mean_the_same_everywhere() {
+fn json_output_copies_a_topic_and_flags_are_consistent_across_commands() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let run = |line: &str, input: &[u8]| {
@@ -106,7 +106,7 @@ fn a_topic_is_copied_record_by_record_and_words_mean_the_same_everywhere() {
 }
 
 #[test]
-fn words_that_are_not_utf_8_are_refused() {
+fn non_utf8_arguments_are_rejected() {
     use std::os::unix::ffi::OsStrExt as _;
     let folder = Path::new(std::ffi::OsStr::from_bytes(b"/tmp/Jos\xe9"));
     let output = Command::new(KELD).args(["dev", "--data"]).arg(folder).output().expect("runs");

@@ -161,7 +161,7 @@ fn replicas_are_the_same(nodes: &Nodes, topic: &str) {
 }
 
 #[test]
-fn three_nodes_lose_one_and_say_so_and_keep_everything() {
+fn three_node_cluster_reports_a_killed_broker_and_loses_no_records() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let nodes = Nodes::start(dir.path(), 3);
     assert!(nodes.ok("cluster health").contains("is healthy\n3 brokers, 0 topics, 0 partitions"));
@@ -205,7 +205,7 @@ fn three_nodes_lose_one_and_say_so_and_keep_everything() {
 }
 
 #[test]
-fn a_broker_is_drained_and_filled_again() {
+fn a_broker_is_drained_and_gets_replicas_back() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let nodes = Nodes::start(dir.path(), 4);
     nodes.ok("topic create orders -p 8 -r 3");
@@ -260,7 +260,7 @@ fn a_broker_is_drained_and_filled_again() {
 }
 
 #[test]
-fn a_drain_that_would_cost_replicas_is_refused_before_anything_changes() {
+fn a_drain_that_would_reduce_the_replication_factor_is_rejected_up_front() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let nodes = Nodes::start(dir.path(), 3);
     nodes.ok("topic create orders -p 2");

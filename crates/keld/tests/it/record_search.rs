@@ -45,7 +45,7 @@ fn hour(hour: i64) -> i64 {
 /// is much larger than one fetch response, and the broker filters only as many records as its time
 /// limit allows.
 #[test]
-fn a_search_counts_all_records_wherever_they_are_looked_at() {
+fn grep_and_where_report_matched_and_total_record_counts() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create hay -p 1", "");
@@ -63,7 +63,7 @@ fn a_search_counts_all_records_wherever_they_are_looked_at() {
 }
 
 #[test]
-fn records_are_found_by_time_and_by_what_is_in_them() {
+fn records_are_found_by_time_and_content() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create orders -p 2", "");
@@ -169,7 +169,7 @@ fn conditions_decode_schemas_and_group_id_joins_a_group() {
 }
 
 #[test]
-fn help_and_completions_know_every_command() {
+fn help_covers_subcommands_and_shell_completions_are_generated() {
     let help = keld(&["help", "topic", "create"]);
     assert!(help.status.success());
     assert!(text(&help.stdout).contains("--partitions"), "{}", text(&help.stdout));
@@ -189,7 +189,7 @@ fn help_and_completions_know_every_command() {
 }
 
 #[test]
-fn a_cluster_is_measured_and_nothing_of_it_is_left() {
+fn bench_reports_results_and_leaves_no_topics_behind() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     for kind in ["produce", "consume", "latency"] {
@@ -208,7 +208,7 @@ fn a_cluster_is_measured_and_nothing_of_it_is_left() {
 }
 
 #[test]
-fn a_cluster_of_production_is_asked_for_by_name() {
+fn destructive_commands_on_production_need_the_profile_name_to_confirm() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let with_profiles = |line: &str| {

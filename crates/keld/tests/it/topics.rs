@@ -12,7 +12,7 @@ use crate::record_search::{ok, refused};
 use crate::{Dev, KELD, keld, text};
 
 #[test]
-fn a_topic_gets_another_name_and_its_readers_go_on() {
+fn topic_rename_preserves_records_and_group_offsets() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create orders -p 2 -c retention.ms=-1", "");
@@ -59,7 +59,7 @@ fn a_topic_gets_another_name_and_its_readers_go_on() {
 }
 
 #[test]
-fn watched_answers_come_again_until_somebody_has_seen_enough() {
+fn watch_repeats_the_output_until_interrupted() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     let mut child = Command::new(KELD)
@@ -107,7 +107,7 @@ const VERIFIED: &str = r#"{"timestamp":N,"name":"startup_complete"}
 "#;
 
 #[test]
-fn programs_that_verify_are_told_what_kafka_tells_them() {
+fn verifiable_producer_and_consumer_print_kafkas_output() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create a", "");

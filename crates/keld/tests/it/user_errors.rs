@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 use crate::{Dev, KELD, text};
 
 #[test]
-fn each_trouble_has_its_word() {
+fn cli_reports_user_errors_and_handles_spaces_closed_pipes_and_narrow_terminals() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let profiles = dir.path().join("keld/profiles");

@@ -199,7 +199,7 @@ fn utf16_length(text: &str) -> i32 {
 /// Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
 #[cfg(test)]
 #[test]
-fn hashes_are_kafkas() {
+fn topic_and_group_hashes_match_kafka() {
     use keld_types::Uuid;
     let topic = |name, id, partitions| Topic {
         id: TopicId::new(id),

@@ -12,7 +12,7 @@ mod scenario;
 /// Tests that group IDs map to the same `__consumer_offsets` partitions as in Kafka. The expected
 /// values were computed in Java with `Utils.abs(group.hashCode()) % partitions`.
 #[test]
-fn groups_lie_where_kafka_looks_for_them() {
+fn group_ids_map_to_the_same_offsets_partition_as_in_kafka() {
     let partition = |group, partitions| crate::partition_for(group, partitions).get();
     assert_eq!(partition("", 50), 0);
     assert_eq!(partition("my-group", 50), 12);

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_a_checkpoint_is_refused() {
+    fn a_truncated_or_malformed_checkpoint_is_refused() {
         for bad in ["1\n0\n", "0\n", "0\nx\n", "0\n2\na 0 1\n", "0\n1\na 0\n", "0\n1\na 0 1 2\n"] {
             assert!(decode_offsets(bad.as_bytes()).is_err(), "{bad:?}");
         }
@@ -130,7 +130,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn epochs_read_back(entries: Vec<(u16, u32)>) {
+        fn epochs_round_trip(entries: Vec<(u16, u32)>) {
             let entries: Vec<_> = entries
                 .into_iter()
                 .map(|(e, o)| (LeaderEpoch::new(e.into()), Offset::new(o.into())))

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_names_read_back() {
+    fn directory_names_round_trip() {
         let unique = "0123456789abcdef0123456789abcdef";
         for kind in [
             DirectoryKind::Current,
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_looks_marked_is_current() {
+    fn a_topic_name_ending_in_delete_is_parsed_as_a_current_directory() {
         let name = "a-delete-3";
         assert_eq!(
             parse_directory_name(name),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn file_names_read_back() {
+    fn file_names_round_trip() {
         let offset = Offset::new(42);
         let name = SegmentFile::Log.name(offset);
         assert_eq!(name, "00000000000000000042.log");

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_volume_is_asked_when_the_allowance_is_used_up() {
+    fn free_space_is_queried_only_when_the_allowance_is_used_up() {
         let space = FreeSpace::default();
         assert_eq!(take(&space, 100 * MIB, MIB, 121 * MIB), (Ok(()), true));
         // Half of the 20 MiB that were left.
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_refused_below_the_reserve_and_taken_again_well_above_it() {
+    fn appends_are_refused_below_the_reserve_and_resume_with_a_margin_above_it() {
         let space = FreeSpace::default();
         assert_eq!(take(&space, 100 * MIB, 2 * MIB, 101 * MIB), (Err(MIB), true));
         assert_eq!(take(&space, 100 * MIB, 2 * MIB, 126 * MIB), (Err(MIB), true));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_without_a_reserve_says_nothing_of_space_for_records() {
+    fn writes_exempt_from_the_reserve_do_not_clear_the_low_space_state() {
         let (space, dir) = (FreeSpace::default(), Path::new("/d"));
         assert_eq!(take(&space, 100 * MIB, MIB, 50 * MIB), (Err(51 * MIB), true));
         space.note_written(dir, 100);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_write_is_made_good_by_one_as_large() {
+    fn the_disk_full_state_clears_after_a_write_as_large_as_the_failed_one() {
         let (space, dir) = (FreeSpace::default(), Path::new("/d"));
         space.note_full(dir, 1000);
         space.note_written(dir, 999);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_volume_keeps_a_twentieth() {
+    fn the_reserve_is_capped_at_five_percent_of_the_volume() {
         let space = FreeSpace::default();
         assert_eq!(take(&space, u64::MAX, MIB, 4096 * MIB / 20 + MIB), (Ok(()), true));
         assert_eq!(take(&space, u64::MAX, MIB, 4096 * MIB / 20), (Err(MIB), true));

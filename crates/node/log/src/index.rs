@@ -203,7 +203,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn file_and_memory_find_the_same(
+        fn file_and_in_memory_lookups_agree(
             steps in proptest::collection::vec(1u32..50, 0..200),
             target in 0u32..6000,
             cut in 0usize..8,
@@ -232,7 +232,7 @@ mod tests {
         }
 
         #[test]
-        fn entries_read_back(timestamp: i64, relative_offset: u32) {
+        fn entries_round_trip(timestamp: i64, relative_offset: u32) {
             let entry = TimeEntry { timestamp, relative_offset };
             let mut bytes = Vec::new();
             entry.encode(&mut bytes);

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_read_back() {
+    fn escaped_characters_round_trip() {
         let meta = MetaProperties {
             cluster_id: ClusterId::new("a=b:c\\d"),
             node_id: BrokerId::new(0),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn errors_name_the_missing_or_invalid_property() {
         let error = |text: &str| MetaProperties::decode(text.as_bytes()).unwrap_err();
         assert_eq!(error("version=1\ncluster.id=x\n"), "node.id was not found");
         assert_eq!(error("version=1\nnode.id=1\n"), "cluster.id was not found");

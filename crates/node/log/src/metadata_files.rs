@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partition_metadata_is_kafkas() {
+    fn the_partition_metadata_file_matches_kafkas_format() {
         let id = TopicId::new(Uuid::from_parts(7, 9));
         let text = encode_partition_metadata(id);
         assert_eq!(text, "version: 0\ntopic_id: AAAAAAAAAAcAAAAAAAAACQ");
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn clean_shutdown_is_kafkas() {
+    fn the_clean_shutdown_file_matches_kafkas_format() {
         let epoch = BrokerEpoch::new(42);
         let plain = encode_clean_shutdown(epoch, None);
         assert_eq!(plain, r#"{"version":0,"brokerEpoch":42}"#);

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn relief_closes_half_until_none_is_left() {
+    fn releasing_descriptors_closes_half_of_the_open_files_until_none_is_left() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new());
         let open = OpenFiles::new(1_000);
         let slots: Vec<_> = (0..8).map(|_| ActiveFile::default()).collect();

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn collects_as_kafkas_test_does() {
+    fn collects_the_aborted_transactions_that_overlap_the_fetch_range() {
         let file = SimDisk::new().open(Path::new("/x"), OpenMode::CreateNew).unwrap();
         let entries =
             [entry(0, 0, 10, 2), entry(1, 5, 15, 16), entry(2, 18, 35, 25), entry(3, 32, 50, 40)];

@@ -667,7 +667,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_are_refused_in_kafkas_words() {
+    fn invalid_frame_lengths_use_kafkas_error_messages() {
         let negative = FrameError::Negative { length: -1 };
         assert_eq!(frame_error_message(negative), "Invalid receive (size = -1)");
         let too_long = FrameError::TooLong { length: 101, limit: 100 };

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_s_worth_comes_at_once_and_the_rest_evenly() {
+    fn the_limiter_allows_a_one_second_burst_then_a_steady_rate() {
         let pace = ConnectionRateLimiter::default();
         let at = Duration::from_millis;
         for _ in 0..4 {

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_eighth_is_for_others() {
+    fn the_last_eighth_of_the_descriptor_limit_is_reserved() {
         let descriptors = DescriptorReserve::new(1000);
         let of = |used| descriptors.room(Some(used));
         assert_eq!([of(3), of(874)], [Availability::Enough; 2]);

@@ -75,7 +75,7 @@ mod tests {
     use futures_util::task::noop_waker;
 
     #[test]
-    fn phases_only_go_on() {
+    fn the_shutdown_phase_never_moves_backwards() {
         let phases = ShutdownState::default();
         phases.register(7, noop_waker());
         assert_eq!(phases.now(), Phase::Serving);

@@ -212,7 +212,7 @@ mod tests {
         [woken_by(NO_WORKER), (1, ANSWER_BYTES_MAX, Duration::ZERO), (1, 100, WAIT_MAX)];
 
     #[test]
-    fn a_reader_moves_to_the_one_worker_that_often_wakes_it() {
+    fn a_consumer_connection_moves_to_the_worker_that_consistently_wakes_it() {
         let mut affinity = guest_counts().at_home(3);
         assert_eq!(after(&mut affinity, 200, &IN_VAIN), 0);
         assert_eq!(after(&mut affinity, 200, &[woken_by(1), woken_by(1), woken_by(2)]), 0);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guest_goes_home_when_its_host_is_of_no_more_use() {
+    fn a_moved_connection_returns_to_its_home_worker_when_the_move_stops_helping() {
         let guest_counts = guest_counts();
         for (fetch, times) in IN_VAIN.map(|fetch| (fetch, 64)).into_iter().chain([(woken_by(2), 8)])
         {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_has_few_guests_and_room_again_when_one_ends() {
+    fn moved_connections_are_limited_per_worker_and_closing_one_frees_a_slot() {
         let guest_counts = guest_counts();
         let mut visits: Vec<WorkerAffinity> =
             (0..=GUESTS_MAX).map(|_| guest_counts.at_home(0)).collect();

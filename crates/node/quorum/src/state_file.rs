@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_file_is_written_and_read() {
+    fn kafkas_quorum_state_format_round_trips() {
         let line = r#"{"leaderId":1,"leaderEpoch":4,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#;
         let election = ElectionState {
             epoch: LeaderEpoch::new(4),
@@ -135,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_survives() {
+    fn a_vote_round_trips() {
         let key = ReplicaKey::new(BrokerId::new(2), DirectoryId::new(Uuid::from_parts(3, 4)));
         let election = ElectionState { epoch: LeaderEpoch::new(7), leader: None, voted: Some(key) };
         assert_eq!(decode(encode(&election, None).as_bytes()), Ok(election));
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn an_invalid_state_file_is_rejected_with_the_reason() {
         let newer = r#"{"leaderId":1,"leaderEpoch":1,"votedId":1,"data_version":2}"#;
         for (text, reason) in [
             ("", "the file is empty"),

@@ -197,7 +197,7 @@ fn workload(process: &Process, layers: &BrokerLayers) -> Vec<(usize, String)> {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_crash_after_every_change_of_the_disk() {
+fn acknowledged_metadata_survives_a_crash_after_every_disk_operation() {
     // Snapshot every few turns, so that crashes also hit snapshotting and cleanup.
     let layers = layers(
         &[
@@ -264,7 +264,7 @@ fn a_failed_sync_acknowledges_nothing() {
 }
 
 #[test]
-fn a_static_quorum_becomes_one_whose_voters_stand_in_its_log() {
+fn raising_kraft_version_upgrades_a_static_quorum_to_a_dynamic_one() {
     let layers = layers(&[], true);
     let (mut simulation, process) = world(8);
     formatted(process.env(), &layers);
@@ -322,7 +322,7 @@ fn an_idle_log_gets_a_record_at_each_interval() {
 }
 
 #[test]
-fn changes_are_refused_while_the_disk_is_full_and_taken_again_after_it() {
+fn metadata_changes_fail_while_the_disk_is_full_and_succeed_afterwards() {
     let layers = layers(&[("metadata.max.idle.interval.ms", "500")], false);
     let (_simulation, process) = world(10);
     formatted(process.env(), &layers);
@@ -357,7 +357,7 @@ macro_rules! kafka_directory {
 }
 
 #[test]
-fn a_dynamic_quorum_that_kafka_left_after_a_kill_goes_on() {
+fn a_dynamic_quorum_starts_from_the_directory_of_a_killed_kafka_node() {
     let (_simulation, process) = world(4);
     kafka_directory!(
         process.disk(),
@@ -387,7 +387,7 @@ fn a_dynamic_quorum_that_kafka_left_after_a_kill_goes_on() {
 }
 
 #[test]
-fn a_static_quorum_that_kafka_left_goes_on() {
+fn a_static_quorum_starts_from_a_directory_written_by_kafka() {
     let (_simulation, process) = world(5);
     kafka_directory!(
         process.disk(),

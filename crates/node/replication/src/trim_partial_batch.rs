@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_batch_is_left_out_when_it_is_cut() {
+    fn a_trailing_partial_batch_is_trimmed() {
         let bytes = batches(&[100, 70, 200]);
         for (length, expected) in
             [(370, 370), (369, 170), (171, 170), (170, 170), (169, 100), (100, 100)]
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_told_stays() {
+    fn nothing_is_trimmed_if_a_batch_length_is_negative_or_unreadable() {
         let mut negative = batches(&[100, 100]);
         negative[108..112].copy_from_slice(&(-1_i32).to_be_bytes());
         assert_eq!(kept(&negative), 200);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_so_many_batches_nothing_is_cut() {
+    fn nothing_is_trimmed_beyond_batches_max() {
         let mut bytes = batches(&[20; BATCHES_MAX]);
         bytes.resize(bytes.len() + 30, 0);
         assert_eq!(kept(&bytes), bytes.len());

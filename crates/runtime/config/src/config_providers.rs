@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_provider_cannot_give_is_an_error_with_its_reason() {
+    fn an_unresolvable_variable_is_an_error_with_the_reason() {
         for (text, reason) in [
             ("${env:NONE}", "environment variable NONE is not set"),
             ("${env:PATH}", "allowlist.pattern does not allow it"),
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn classes_of_others_are_refused_by_name() {
+    fn a_third_party_provider_class_is_rejected_and_named_in_the_error() {
         let text = "config.providers=v\nconfig.providers.v.class=com.example.Vault";
         let properties = Properties::parse(text).expect("syntax");
         let error = resolve(&properties, &SURROUNDINGS).expect_err("Java code").to_string();

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_option_of_another_scope_is_known_by_its_name_here() {
+    fn a_misspelled_or_wrong_scope_option_suggests_the_valid_name() {
         for (scope, name, expected) in [
             (Scope::Topic, "log.retention.ms", "retention.ms"),
             (Scope::Topic, "log.retention.hours", "retention.ms=86400000"),
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn every_option_that_follows_a_broker_is_found_from_there_and_back() {
+    fn topic_options_and_their_broker_synonyms_are_suggested_in_both_directions() {
         for row in definitions_of(Scope::Topic) {
             for (broker, _) in topic_synonyms(row.name).iter().filter(|(name, _)| *name != row.name)
             {

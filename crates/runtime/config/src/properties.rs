@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_name_counts_behind_a_byte_order_mark() {
+    fn a_byte_order_mark_is_not_part_of_the_key() {
         let saved = |text: &str| Properties::read(text.as_bytes().to_vec()).expect("valid");
         assert_eq!(saved("\u{feff}a=1\r\nb=2\r\n"), saved("a=1\nb=2"));
         assert_eq!(saved("a=1\n\u{feff}b=2"), saved("a=1\nb=2"), "two files put together");
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn names_with_letters_that_nobody_sees_are_refused() {
+    fn keys_with_invisible_characters_are_rejected() {
         for text in ["log.dirs\u{a0}=/data", "\u{200b}log.dirs=/data", "log.dirs\0=/data"] {
             let error = Properties::parse(text).expect_err("another name");
             assert!(error.to_string().contains("an invisible character"), "{error}");

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_follows_the_broker_but_for_what_it_overrides() {
+    fn a_group_inherits_broker_defaults_unless_it_overrides_them() {
         let config = resolved(&[]);
         assert_eq!((config.record_lock_duration_ms, config.delivery_count_limit), (30_000, 5));
         assert_eq!((config.max_record_locks, config.reads_committed), (2_000, false));

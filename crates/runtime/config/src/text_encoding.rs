@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_of_saving_a_text_reads_the_same() {
+    fn utf_8_and_utf_16_decode_the_same_with_or_without_a_bom() {
         let text = "name=José 😀\nlast";
         for (how, bytes) in [
             ("UTF-8", text.as_bytes().to_vec()),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_another_code_page_are_read_and_counted() {
+    fn windows_1252_lines_are_decoded_and_flagged_as_guessed() {
         let bytes = b"# Jos\xe9\r\nd=/\xc3\xa9\r\n\r# \x93so\x94\n".to_vec();
         let read = Text::decode(bytes).expect("text");
         assert_eq!(read.text, "# José\r\nd=/é\r\n\r# “so”\n");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_named() {
+    fn binary_files_and_unsupported_encodings_are_identified_in_the_error() {
         for (bytes, message) in [
             (&b"\x1f\x8b\x08\0"[..], "expected a text file, but the file is compressed by gzip"),
             (

@@ -452,7 +452,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listener_has_its_own_options_over_the_nodes() {
+    fn listener_prefixed_options_override_node_wide_options() {
         let text = "ssl.keystore.location=/node.pem\nssl.client.auth=required\n\
                     listener.name.inner.ssl.keystore.location=/inner.pem\n\
                     sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\nconnections.max.reauth.ms=7\n\

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_machine_and_the_groups_of_a_process_are_read() {
+    fn meminfo_and_cgroup_paths_are_parsed() {
         let figures = "MemTotal:       24682496 kB\nMemFree:        23001088 kB\n";
         assert_eq!(total(figures), Some(24_682_496 * 1024));
         assert_eq!(total("MemFree: 1 kB\n"), None);
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_says_how_much_it_has() {
+    fn the_memory_size_of_this_host_is_detected() {
         let disk = crate::os::OsDisk;
         assert!(memory_bytes(&disk).is_some_and(|bytes| bytes > 64 << 20));
     }

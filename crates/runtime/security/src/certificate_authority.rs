@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_authority_signs_names_it_and_says_from_when_until_when() {
+    fn an_issued_certificate_has_the_ca_as_issuer_and_the_requested_validity_period() {
         let random = SystemRandom::new();
         let (_, kept) = Authority::new(&request("ours", &[]), &random).expect("an authority");
         let again = Authority::open(&kept.key, "ours", &random).expect("the same");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_no_certificate_can_have_are_refused() {
+    fn an_invalid_host_name_or_ca_key_is_rejected() {
         let random = SystemRandom::new();
         let (authority, _) = Authority::new(&request("ours", &[]), &random).expect("an authority");
         let hosts = ["a b".to_owned()];

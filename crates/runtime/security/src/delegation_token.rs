@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_s_secret_is_its_own_and_the_key_s() {
+    fn a_token_hmac_depends_on_the_token_id_and_the_secret_key() {
         let key = TokenKey::new("secret");
         let secret = key.secret_of("a");
         assert_eq!(secret.len(), 64);

@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_kafkas_files_are_read() {
+    fn a_kafka_jaas_entry_with_quotes_and_comments_is_parsed() {
         let text = "org.apache.kafka.common.security.plain.PlainLoginModule required \n\
                     username=\"admin\" password='a \\\"b\\\" =;' // who speaks to others\n\
                     user_admin=\"a\" user_alice=secret /* and more */ ;";
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_refused_in_kafkas_words() {
+    fn invalid_jaas_entries_are_rejected_with_kafkas_error_messages() {
         let plain = "PlainLoginModule required";
         for (text, message) in [
             (String::new(), "Login module not specified in JAAS config"),

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_found_whatever_the_lines_are() {
+    fn pem_blocks_are_parsed_with_or_without_line_breaks() {
         assert_eq!(certificates(BLOCKS), Ok(vec![vec![1, 2, 3, 4]]));
         assert_eq!(private_key(BLOCKS, None), Ok(PrivateKey::Pkcs8(vec![5])));
         let one_line = BLOCKS.replace(['\r', '\n'], " ");

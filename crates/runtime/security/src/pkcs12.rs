@@ -141,7 +141,7 @@ mod tests {
     const TRUSTSTORE: &[u8] = include_bytes!("pkcs12/truststore.p12");
 
     #[test]
-    fn stores_of_java_are_read() {
+    fn java_keystores_and_truststores_are_parsed() {
         let store = read(KEYSTORE, "secret", None).expect("a keystore");
         assert_eq!((store.keys.len(), store.certificates.len()), (1, 2));
         let random = ring::rand::SystemRandom::new();

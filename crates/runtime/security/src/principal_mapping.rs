@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_names_the_user() {
+    fn the_first_matching_rule_determines_the_user_name() {
         let rules = "RULE:^CN=(.*?),OU=ServiceUsers.*$/$1/, \
                      RULE:^CN=(.*?),OU=(.*?),O=(.*?),L=(.*?),ST=(.*?),C=(.*?)$/$1@$2/L, \
                      RULE:^.*[Cc][Nn]=([a-zA-Z0-9.]*).*$/$1/U, DEFAULT";
@@ -165,14 +165,14 @@ mod tests {
     }
 
     #[test]
-    fn references_to_groups_that_are_not_there_are_plain() {
+    fn references_to_missing_capture_groups_are_literal_text() {
         assert_eq!(mapped("RULE:^CN=(.*)$/$1@$4/", "CN=a").as_deref(), Some("a@$4"));
         assert_eq!(mapped("RULE:^CN=(.*)$/$12/", "CN=a").as_deref(), Some("a2"));
         assert_eq!(mapped(r"RULE:^CN=(.*)$/\$1\/x/", "CN=a").as_deref(), Some("$1/x"));
     }
 
     #[test]
-    fn rules_that_cannot_be_read_are_named() {
+    fn malformed_rules_are_named_in_the_error() {
         for (text, message) in [
             ("RULE:a", "invalid rule `RULE:a`: expected DEFAULT or RULE:pattern/replacement/"),
             ("default", "invalid rule `default`: expected DEFAULT or RULE:pattern/replacement/"),

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_however_the_bytes_come_in() {
+    fn frames_are_reassembled_from_chunks_of_any_size() {
         let mut stream = Vec::new();
         for length in [0usize, 1, 3, 9000, 70_000, 2] {
             stream.extend_from_slice(&(length as i32).to_be_bytes());
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_buffer_is_given_back() {
+    fn a_large_buffer_shrinks_after_its_frame_is_read() {
         let mut receive = ReadBuffer::default();
         let length = 3 * 1024 * 1024;
         feed(&mut receive, &(length as i32).to_be_bytes());

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_the_longest() {
+    fn the_backoff_doubles_up_to_the_maximum() {
         let config = ClientConfig::new(Vec::new());
         let pauses: Vec<u128> = (1..7).map(|n| config.backoff(n).as_millis()).collect();
         assert_eq!(pauses, [100, 200, 400, 800, 1000, 1000]);

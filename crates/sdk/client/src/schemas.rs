@@ -262,7 +262,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn references_come_after_their_own_even_in_a_circle() {
+    fn references_resolve_in_dependency_order_even_with_a_cycle() {
         let refers = |names: &[&str]| -> Vec<Value> {
             let one = |name: &&str| json!({ "name": name, "subject": name, "version": 1 });
             names.iter().map(one).collect()

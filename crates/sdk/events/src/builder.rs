@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_settings_are_named() {
+    fn errors_name_the_invalid_setting() {
         let to = |url| Events::builder(url, "shop");
         for (builder, expected) in [
             (to("https://127.0.0.1:1"), "must start with http://"),

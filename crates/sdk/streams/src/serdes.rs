@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_those_of_kafkas_serializers() {
+    fn encodings_match_kafka_serializers() {
         survives("né".to_owned(), "né".as_bytes());
         survives(-2_i64, &[255, 255, 255, 255, 255, 255, 255, 254]);
         survives(7_u64, &[0, 0, 0, 0, 0, 0, 0, 7]);
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_pass_through_addresses() {
+    fn hex_encoding_round_trips_and_rejects_invalid_input() {
         for bytes in [&b""[..], b"a", b"\x00\xff/?&"] {
             assert_eq!(from_hex(&to_hex(bytes)).as_deref(), Some(bytes));
         }
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_json() {
+    fn values_convert_to_and_from_json() {
         let json = |data: Result<Value, BadData>| data.expect("shown").to_string();
         assert_eq!(json(("a".to_owned(), vec![1_u64, 2]).to_json()), r#"["a",[1,2]]"#);
         assert_eq!(json(Bytes::from_static(b"\x00\xff").to_json()), r#""00ff""#);
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_told_apart() {
+    fn tuple_and_list_elements_are_length_prefixed() {
         let pair = |a: &str, b: &str| (a.to_owned(), b.to_owned());
         survives(pair("a", "bc"), b"\0\0\0\x01abc");
         assert_ne!(encode(&pair("ab", "c")), encode(&pair("a", "bc")));
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_told() {
+    fn deserialization_errors_state_the_reason() {
         let told = |error: BadData| error.to_string();
         assert_eq!(told(i64::read(b"abc").unwrap_err()), "expected 8 bytes for i64, but found 3");
         assert!(told(String::read(b"\xff").unwrap_err()).contains("invalid string"));

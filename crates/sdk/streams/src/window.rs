@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_in_as_many_windows_as_overlap() {
+    fn a_timestamp_belongs_to_every_window_that_covers_it() {
         let starts = |size, advance, time| -> Vec<i64> {
             Fixed { size, advance, grace: 0 }.at(time).map(|window| window.start).collect()
         };
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_windowed_key_is_read_as_it_was_written() {
+    fn a_windowed_key_round_trips() {
         let key = Windowed { key: "a".to_owned(), window: Window { start: 1, end: 2 } };
         let bytes = crate::serdes::encode(&key).expect("written");
         assert_eq!(bytes, b"a\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01");

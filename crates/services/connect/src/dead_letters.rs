@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dead_letter_fits_whichever_part_is_large() {
+    fn a_dead_letter_is_truncated_to_the_size_limit_whichever_part_is_large() {
         let settings = [("source".to_owned(), "http".to_owned())].into();
         let pipe = Pipe::parse("web", &settings, crate::KINDS).expect("valid");
         let filler = |length: usize| Bytes::from(vec![b'x'; length]);

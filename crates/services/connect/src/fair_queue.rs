@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn senders_take_turns_and_only_a_lasting_queue_is_overload() {
+    fn senders_are_served_in_order_and_only_a_sustained_queue_is_overload() {
         let (turns, at) = (FairQueue::new(), Duration::from_millis);
         let mut line = [0, 60, 70].map(|ms| Box::pin(turns.next(at(ms))));
         let mut goes_on = |place: usize| line[place].as_mut().now_or_never().is_some();

@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_of_all_systems_have_a_class() {
+    fn common_log_level_names_map_to_a_priority_class() {
         let classes = Classes::default();
         for (word, class) in [
             ("CRITICAL", "critical"),

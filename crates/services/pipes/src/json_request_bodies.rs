@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn single_values_lists_and_lines_are_the_same() {
+    fn a_body_may_be_a_single_value_an_array_or_ndjson() {
         for (body, expected) in [
             ("{\"a\":1}", vec![json!({ "a": 1 })]),
             ("[{\"a\":1}, 2]", vec![json!({ "a": 1 }), json!(2)]),

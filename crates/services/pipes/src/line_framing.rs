@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_cut_however_their_bytes_come() {
+    fn lines_are_framed_from_chunks_of_any_size() {
         let text = "one\r\nzażółć 😀\r\r\nhalf";
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (encoding, bytes) in
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_come_in_parts_and_no_letter_is_cut() {
+    fn long_lines_are_split_at_character_boundaries() {
         let line = "ż😀".repeat(9);
         let wide: Vec<u8> = line.encode_utf16().chain([10]).flat_map(u16::to_be_bytes).collect();
         let narrow = format!("{line}\n").into_bytes();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn traces_stay_with_their_first_line() {
+    fn stack_traces_are_joined_to_their_first_line() {
         let mut aggregator = MultilineAggregator::new(MultilineStart::Unindented, 1000);
         let lines = ["ERROR x", "java.lang.E: y", "\tat a", "Caused by: z", "\tat b", "INFO"];
         let mut found = Vec::new();

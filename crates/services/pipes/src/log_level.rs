@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_system_is_understood() {
+    fn level_names_and_numbers_of_common_loggers_are_recognized() {
         for (names, level) in [
             (&["FATAL", "CRITICAL", "emerg", "FATAL4"][..], Level::Fatal),
             (&["ERROR", "err", "SEVERE", "Error2"], Level::Error),

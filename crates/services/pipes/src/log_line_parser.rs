@@ -137,7 +137,7 @@ mod tests {
     const NOON: Option<i64> = Some(1_750_766_400_000_000_000);
 
     #[test]
-    fn the_usual_shapes_are_read() {
+    fn common_log_line_formats_are_parsed() {
         let check = |line: &str, level: Option<Level>, program, time_ns| {
             let read = Line::read(line);
             let found = (read.level.map(|(level, _)| level), read.program, read.time_ns);

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_libraries_mean_the_same() {
+    fn common_logging_libraries_normalize_to_the_same_event() {
         let expected = json!({
             "ts": "2025-06-24T12:00:01.000Z", "level": "warn", "logger": "shop.cart", "msg": "slow",
             "attrs": { "ms": 7 }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn cloud_events_keep_all_they_say() {
+    fn cloud_events_keep_all_their_fields() {
         let sent = json!({
             "specversion": "1.0", "id": "7", "source": "/shop", "type": "order.made",
             "time": "2025-06-24T12:00:01Z", "data": { "total": 5 }
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_has_the_time_of_its_event_unless_a_clock_is_wrong() {
+    fn the_record_timestamp_is_the_event_time_unless_implausible() {
         let now_ms = NOON / 1_000_000;
         let at =
             |ts: &str| Event::of_json(json!({ "ts": ts }), NOON).into_item(now_ms).timestamp_ms;
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn numeric_errors_of_every_library_are_errors() {
+    fn numeric_error_levels_of_every_scale_normalize_to_error() {
         for (scale, sent) in [
             ("auto", json!({ "level": 3 })),
             ("auto", json!({ "level": "3" })),

@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_have_the_envelope_that_consumers_know() {
+    fn changes_have_the_debezium_envelope() {
         let mut changes = PgOutputDecoder::new("db", "shop");
         let begin = [&b"B"[..], &[0, 0, 0, 0, 0, 0, 0, 9], &[0; 8], &[0, 0, 0, 5]].concat();
         assert_eq!(changes.take(&begin, 8, 1), Some(DecodedMessage::Begin(9)));

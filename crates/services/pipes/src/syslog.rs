@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_are_read() {
+    fn rfc_5424_and_rfc_3164_messages_are_parsed() {
         let new = r#"<165>1 2003-10-11T22:14:15.003Z host app 77 ID47 [ex@1 iut="3" a="\"\]b\\"][o] ﻿Hi: you"#;
         assert_eq!(
             read(new),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_cut_out_of_a_stream_in_both_ways() {
+    fn octet_counted_and_delimited_frames_are_parsed_from_a_stream() {
         let stream = b"5 <1>ab<2>line\n<3>zero\x008 <4>a\nbcd12 x\n";
         for chunk in 1..stream.len() {
             let mut frames = SyslogFramer::default();

@@ -160,7 +160,7 @@ mod tests {
     const NOON: i64 = 1_750_766_400 * SECOND_NS;
 
     #[test]
-    fn times_are_read_in_all_their_forms() {
+    fn iso_8601_and_epoch_timestamps_are_parsed() {
         for (written, expected) in [
             ("2025-06-24T12:00:00Z", NOON),
             ("2025-06-24 14:00:00+02:00", NOON),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn every_day_reads_as_it_is_written() {
+    fn timestamps_round_trip_through_text() {
         for day in (-100_000..100_000).step_by(17) {
             let ns = day * 86_400 * SECOND_NS + 1000;
             assert_eq!(of_text(&text(ns)), Some(ns), "{}", text(ns));

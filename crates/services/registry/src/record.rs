@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_those_of_other_registries_to_the_byte() {
+    fn keys_are_byte_identical_to_those_of_other_registries() {
         let cases = [
             (
                 Key::Schema("orders-value".to_owned(), 3),

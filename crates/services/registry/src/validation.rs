@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn data_names_a_schema_of_its_subject_and_decodes_by_it() {
+    fn data_must_reference_a_schema_of_its_subject_and_match_it() {
         use SubjectNaming::{Record, Topic, TopicRecord};
         let unframed = "the data does not start with a magic byte and a schema ID";
         let cases: [(SubjectNaming, bool, &[u8], &str); 17] = [
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_may_name_the_schema() {
+    fn the_schema_id_may_be_in_a_header() {
         let guid = state().content(DEFAULT_CONTEXT, 1).unwrap().guid().0;
         let header = [&[1][..], &guid].concat();
         assert_eq!(validated(SubjectNaming::Topic, true, &[14], Some(&header)), "fine");

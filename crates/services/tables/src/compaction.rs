@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_files_are_merged_with_their_like_and_large_ones_stay() {
+    fn only_small_files_of_similar_size_are_merged() {
         let file = |(first, bytes): (i64, &i64)| {
             let range = OffsetRange { partition: 3, first, next: first + 1 };
             let path = range.path("/t", "a-b");

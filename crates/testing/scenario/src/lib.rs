@@ -226,12 +226,12 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "commands without an outcome: [\"count b\"]")]
-    fn commands_at_the_end_are_not_forgotten() {
+    fn trailing_commands_without_an_outcome_panic() {
         outcome("count a\n----\n\ncount b\n", &mut Count);
     }
 
     #[test]
-    fn what_differs_is_shown_or_written() {
+    fn a_mismatch_is_shown_as_a_diff_or_rewrites_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let (good, bad) = (folder.path().join("1.txt"), folder.path().join("2.txt"));
         fs::write(&good, GOOD).unwrap();
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "only 0 scenarios in")]
-    fn an_empty_folder_shows_nothing() {
+    fn a_directory_without_scenarios_fails_the_check() {
         check(tempfile::tempdir().unwrap().path(), 1, || Count);
     }
 }

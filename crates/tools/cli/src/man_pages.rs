@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_that_mean_something_to_man_are_letters() {
+    fn roff_special_characters_are_escaped() {
         let page = manual_of_text("x", "Does it.", ".a \\n\n'b' --c");
         assert!(page.text.contains("x \\- Does it\n"), "{}", page.text);
         assert!(page.text.ends_with(".nf\n\\&.a \\en\n\\&'b' \\-\\-c\n.fi\n"), "{}", page.text);

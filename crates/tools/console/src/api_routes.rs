@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn routes_are_unique_and_only_those_of_the_login_are_public() {
+    fn routes_are_unique_and_only_login_routes_are_public() {
         let table = route_table();
         let unique: BTreeSet<_> = table.iter().map(|route| (route.method, route.path)).collect();
         assert_eq!(unique.len(), table.len());

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_filtered_sorted_and_cut() {
+    fn lists_are_filtered_sorted_and_paginated() {
         let rows = json!([
             { "topic": "orders", "bytes": 5 },
             { "topic": "Old-Orders", "bytes": null },

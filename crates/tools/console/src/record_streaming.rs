@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_shows_the_same_records() {
+    fn the_displayed_consume_command_matches_the_request() {
         for (params, shown) in [
             (json!({ "topic": "t" }), "keld consume t --last 50 --value-format auto"),
             (
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_one_line_of_data_whatever_records_hold() {
+    fn an_sse_event_has_one_data_line_even_if_records_contain_newlines() {
         let data = json!({ "value": "a\n\ndata: b\r\nevent: c" });
         let text = event("records", Some("0:5"), &data);
         let text = std::str::from_utf8(&text).expect("text");

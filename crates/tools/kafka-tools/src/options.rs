@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn values_follow_or_are_joined_and_repeat() {
+    fn option_values_may_be_separate_inline_or_repeated() {
         let options = parse(&["--topic", "a", "--topic=b=c", "--li"]).expect("valid");
         assert_eq!(options.all("topic"), ["a", "b=c"]);
         assert_eq!(options.get("topic"), Some("b=c"));

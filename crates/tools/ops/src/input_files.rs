@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_read_the_same_however_they_were_saved() {
+    fn byte_order_marks_encodings_and_line_endings_are_handled() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("client.properties");
         let path = path.to_str().expect("UTF-8");
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_come_from_the_environment_by_kafkas_provider() {
+    fn env_var_config_provider_resolves_environment_variables() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("client.properties");
         let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn text_stands_there_as_text_alone() {
+    fn utf8_data_is_written_as_text_without_a_base64_field() {
         let mut record = consumed(None, Some("vä".as_bytes()));
         record.headers.pop();
         assert_eq!(
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn every_record_comes_back_as_it_was() {
+    fn every_record_round_trips() {
         let bytes: [Option<&'static [u8]>; 7] = [
             None,
             Some(b""),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_would_lose_something_are_refused() {
+    fn malformed_lines_are_rejected_with_a_reason() {
         for (line, reason) in [
             ("x", "invalid JSON: expected value at line 1 column 1"),
             ("[1]", "expected a JSON object, found [1]"),

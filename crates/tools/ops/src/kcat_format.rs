@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_stand_for_parts_of_the_record() {
+    fn format_specifiers_expand_to_record_fields() {
         assert_eq!(
             print("%t/%p@%o %T k=%k(%K) v=%s(%S) %h 100%%\\n"),
             b"t/1@2 3 k=(-1) v=val(3) a=b,c=NULL 100%\n"
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_letters_are_refused_with_the_known_ones() {
+    fn unknown_format_specifiers_and_bad_escapes_are_rejected() {
         let failure = Format::parse("%z").expect_err("refused");
         assert_eq!(failure.message(), "%z is not a format");
         assert!(matches!(failure, Failure::Failed { hint: Some(hint), .. } if hint.contains("%k")));

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_source_wins_in_either_dialect() {
+    fn a_later_source_wins_with_java_or_librdkafka_property_names() {
         for (sources, expected) in [
             (&["linger.ms=1", "queue.buffering.max.ms=2"][..], "2"),
             (&["queue.buffering.max.ms=2", "linger.ms=1"], "1"),

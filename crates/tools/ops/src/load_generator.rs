@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn records_differ_and_have_their_size() {
+    fn payloads_differ_and_have_the_requested_size() {
         let env = keld_env::os::OsRuntime::start(1, 1).expect("threads").env();
         let letters = RandomPayload::new(&*env.random, 100);
         assert_eq!(letters.value(0).len(), 100);

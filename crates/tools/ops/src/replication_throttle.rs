@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_are_those_of_kafka() {
+    fn throttled_replica_lists_match_kafka() {
         let proposed = [
             (name("foo", 0), ids(&[1, 2, 5])),
             (name("foo", 10), ids(&[0, 1])),

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_are_looked_for_in_every_part_and_all_must_be_there() {
+    fn all_patterns_must_match_in_the_key_value_or_headers() {
         let finds = |patterns: &[&str], ignore_case| {
             let patterns: Vec<String> = patterns.iter().map(|text| (*text).to_owned()).collect();
             let search = Search::new(&patterns, ignore_case, &[]).expect("valid").expect("one");

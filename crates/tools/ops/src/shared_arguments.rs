@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_under_another_name_get_the_one_to_write() {
+    fn misnamed_configs_get_a_did_you_mean_hint() {
         let meant = |resource, name| meant(resource, [("retention.ms", "1"), (name, "24")]);
         for (name, hint) in [
             ("log.retention.ms", "did you mean retention.ms?"),
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_a_file_are_read() {
+    fn client_config_is_read_from_a_properties_file() {
         let text = "request.timeout.ms=7\nclient.id=me\nsecurity.protocol=plaintext \n\
                     retry.backoff.max.ms=8\nsocket.connection.setup.timeout.ms=9";
         let file = Properties::parse(text).expect("syntax");

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_signal_after_the_grace_insists() {
+    fn only_a_signal_after_the_grace_period_forces_shutdown() {
         let mut simulation = Simulation::new(1);
         let process = simulation.process("signalled");
         let env = process.env().clone();

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_wait_for_new_records_does_not_rank_a_request() {
+    fn ranking_ignores_time_spent_waiting_for_new_records() {
         let request = |api: &str, handled: f64, data: f64| {
             let line = json!({
                 "at_ms": 7, "api": api, "client": "c", "user": "anna", "host": "::1", "topics": [],
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_brokers_line_keeps_its_fields_and_lists_the_longest_phase_first() {
+    fn a_slow_request_report_keeps_its_fields_and_lists_the_longest_phase_first() {
         let line = json!({
             "at_ms": 7, "api": "Produce", "client": "loader", "user": "anna", "host": "::1",
             "topics": ["orders"], "took_ms": 793.0,

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn starts_are_read() {
+    fn start_positions_are_parsed() {
         let start = |text| Start::parse(text).expect("valid");
         assert_eq!(start("beginning"), Start::Beginning);
         assert_eq!(start("5"), Start::At(5));

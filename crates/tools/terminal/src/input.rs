@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_no_part_of_the_first_record() {
+    fn a_byte_order_mark_is_stripped_from_the_first_record() {
         assert_eq!(pieces("\u{feff}k:v\r\n\u{feff}w\n", b'\n'), ["k:v", "\u{feff}w"]);
         assert_eq!(pieces("\u{feff}", b'\n'), [""; 0]);
         let text = "\u{feff}k:ä😀\r\nw";
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_without_a_mark_stay_as_they_are() {
+    fn input_without_a_byte_order_mark_is_unchanged() {
         for bytes in
             [&b"\xfe"[..], b"\xef\xbb", b"\xef\xbbx", b"\xff", b"a\0b\0", b"\0", b"Jos\xe9"]
         {

@@ -47,21 +47,21 @@ fn started() -> MarkBuilder {
 }
 
 #[test]
-fn an_idle_cluster_needs_no_mark() {
+fn an_idle_cluster_needs_no_checkpoint() {
     let mut builder = started();
     assert_eq!(step(&mut builder, round(5, 2, 0)), None);
     assert_eq!(step(&mut builder, round(6, 2, 0)), Some(true));
 }
 
 #[test]
-fn a_new_writer_cannot_vouch_for_earlier_commits() {
+fn the_first_checkpoint_of_a_new_writer_is_incomplete() {
     let mut builder = MarkBuilder::default();
     let marks = [(); 3].map(|()| step(&mut builder, round(5, 0, 0)));
     assert_eq!(marks, [Some(false), Some(true), None]);
 }
 
 #[test]
-fn lost_commits_make_one_mark_incomplete() {
+fn lost_commits_make_one_checkpoint_incomplete() {
     let losses: [fn(&mut CommitsReport); 3] = [
         |report| report.end.commits += 1,
         |report| report.end.process = Id(Uuid::from_parts(2, 2)),
@@ -79,7 +79,7 @@ fn lost_commits_make_one_mark_incomplete() {
 }
 
 #[test]
-fn a_silent_leader_or_coordinator_makes_marks_incomplete() {
+fn a_missing_leader_or_coordinator_report_makes_checkpoints_incomplete() {
     let mut builder = started();
     assert_eq!(
         step(&mut builder, Round { commits: BTreeMap::new(), ..round(6, 2, 0) }),
@@ -91,7 +91,7 @@ fn a_silent_leader_or_coordinator_makes_marks_incomplete() {
 }
 
 #[test]
-fn commits_wait_until_a_mark_is_stored() {
+fn commits_accumulate_until_a_checkpoint_is_stored() {
     let mut builder = started();
     builder.observe(round(6, 3, 1));
     builder.observe(round(7, 5, 2));

@@ -66,7 +66,7 @@ fn partitions_that_are_not_restored_do_not_count() {
 }
 
 #[test]
-fn after_the_last_mark_only_partitions_without_transactions_go_on() {
+fn only_non_transactional_partitions_are_restored_past_the_last_checkpoint() {
     let mut last = mark(&[10, 10, 10], &[]);
     for index in [1, 2] {
         last.partitions.get_mut(&TOPIC).unwrap().get_mut(&index).unwrap().transactional = false;
@@ -78,7 +78,7 @@ fn after_the_last_mark_only_partitions_without_transactions_go_on() {
 }
 
 #[test]
-fn offsets_with_unknown_commits_are_restored_whole_or_not_at_all() {
+fn offset_ranges_with_unknown_commits_are_restored_fully_or_not_at_all() {
     let marks =
         [mark(&[10, 10], &[]), incomplete(&[20, 20]), mark(&[25, 25], &[]), mark(&[40, 40], &[])];
     assert_eq!(ends(&[30, 25], &marks), [30, 25]);
@@ -88,7 +88,7 @@ fn offsets_with_unknown_commits_are_restored_whole_or_not_at_all() {
 }
 
 #[test]
-fn records_of_an_earlier_restore_are_known_to_be_whole() {
+fn records_of_an_earlier_restore_are_kept_despite_an_incomplete_checkpoint() {
     let mut limits = limits(&[12, 12]);
     limits.values_mut().for_each(|limit| limit.restored_end = 8);
     assert_eq!(
@@ -98,14 +98,14 @@ fn records_of_an_earlier_restore_are_known_to_be_whole() {
 }
 
 #[test]
-fn earlier_marks_are_needed_until_one_lies_below_the_cut() {
+fn earlier_checkpoints_are_needed_until_one_is_below_the_restore_point() {
     let marks = [mark(&[5, 5], &[]), mark(&[20, 20], &[&[(0, 9), (1, 12)]]), mark(&[30, 30], &[])];
     let needs = |marks| cut(&limits(&[25, 10]), marks).needs_earlier_marks;
     assert_eq!([needs(&marks[2..]), needs(&marks[1..]), needs(&marks)], [true, true, false]);
 }
 
 #[test]
-fn a_group_goes_back_to_before_an_excluded_transaction_that_committed_its_offsets() {
+fn group_offsets_committed_by_an_excluded_transaction_are_rolled_back() {
     let group = |group: &str, shard, offset| GroupOffsets {
         group: group.to_owned(),
         shard,
@@ -130,7 +130,7 @@ fn a_group_goes_back_to_before_an_excluded_transaction_that_committed_its_offset
 /// three transactions on three partitions. Every order of the commit markers in two of the
 /// partitions is tried.
 #[test]
-fn the_cut_is_the_highest_that_tears_no_transaction() {
+fn end_offsets_are_the_highest_that_split_no_transaction() {
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     let all_ends = || (0..64).map(|bits: i64| [bits & 3, (bits >> 2) & 3, bits >> 4]);
     for (first, second) in orders.iter().flat_map(|it| orders.iter().map(move |other| (it, other)))

@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_read_with_all_their_letters() {
+    fn label_parser_handles_escapes_and_unicode() {
         let labels = read_labels(r#"user="a\"b\\,c=\n",topic="☃""#).expect("labels");
         let expected = [("user", "a\"b\\,c=\n"), ("topic", "☃")];
         assert_eq!(labels, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn buckets_have_their_own_counts_only() {
+    fn histogram_bucket_counts_are_not_cumulative() {
         let mut family =
             Family { name: "t".to_owned(), kind: "histogram".to_owned(), ..Family::default() };
         for line in [

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_parent_is_read_as_clients_write_it() {
+    fn w3c_traceparent_is_parsed_and_malformed_values_are_rejected() {
         let text = b"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let parent = SpanId::parse(text).expect("valid");
         assert_eq!((parent.trace[0], parent.span[7]), (0x4b, 0xb7));

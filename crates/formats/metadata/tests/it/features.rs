@@ -4,7 +4,7 @@ use keld_metadata::{Feature, MetadataVersion};
 use std::collections::BTreeMap;
 
 #[test]
-fn releases_name_their_levels() {
+fn release_versions_map_to_metadata_version_levels() {
     let level = |text| MetadataVersion::from_release(text, false).map(MetadataVersion::level);
     assert_eq!(level("4.3"), Ok(30));
     assert_eq!(level("4.3.1"), Ok(30));

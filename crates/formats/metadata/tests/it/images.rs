@@ -160,7 +160,7 @@ fn versioned(records: Vec<MetadataRecord>) -> Vec<VersionedRecord> {
 }
 
 #[test]
-fn an_image_survives_its_own_snapshot() {
+fn an_image_round_trips_through_a_snapshot() {
     let image = image_of(everything());
     let records = image.to_records();
     let first: Vec<_> = records.iter().take(2).map(|known| known.record.clone()).collect();
@@ -178,7 +178,7 @@ fn an_image_survives_its_own_snapshot() {
 }
 
 #[test]
-fn replay_keeps_what_is_there_and_drops_what_is_gone() {
+fn replay_applies_creations_changes_and_removals() {
     let image = image_of(everything());
     let name = TopicName::new("a.b");
     assert!(image.topic(&TopicName::new("gone")).is_none());
@@ -197,7 +197,7 @@ fn replay_keeps_what_is_there_and_drops_what_is_gone() {
 }
 
 #[test]
-fn older_versions_write_only_what_they_know() {
+fn image_records_are_encodable_at_older_metadata_versions() {
     for level in [7, 11, 14, 17, 23, 29, 30] {
         let mut records = everything();
         records[0] = feature("metadata.version", level);
@@ -212,7 +212,7 @@ fn older_versions_write_only_what_they_know() {
 }
 
 #[test]
-fn a_controller_that_registers_is_a_change() {
+fn a_controller_registration_appears_in_the_delta() {
     let everything = everything();
     let register =
         |record: &&MetadataRecord| matches!(record, MetadataRecord::RegisterController(_));
@@ -224,7 +224,7 @@ fn a_controller_that_registers_is_a_change() {
 }
 
 #[test]
-fn a_delta_names_what_changed() {
+fn a_delta_lists_changed_topics_partitions_and_configs() {
     let image = image_of(everything());
     let mut delta = ClusterDelta::new(&image);
     assert!(delta.is_empty());
@@ -245,7 +245,7 @@ fn a_delta_names_what_changed() {
 }
 
 #[test]
-fn records_that_do_not_fit_are_errors() {
+fn records_inconsistent_with_the_image_fail_replay() {
     let image = image_of(everything());
     let refusal = |misfit: MetadataRecord| ClusterDelta::new(&image).replay(&misfit).unwrap_err();
     let unknown = ReplayError::UnknownTopicId { topic_id: id(99) };
@@ -278,7 +278,7 @@ fn clear_elr_clears_one_topic_or_all() {
 }
 
 #[test]
-fn a_transaction_shows_whole_or_not_at_all() {
+fn metadata_transactions_become_visible_atomically() {
     let begin = MetadataRecord::from(BeginTransactionRecord::default());
     let end = MetadataRecord::from(EndTransactionRecord::default());
     let abort = MetadataRecord::from(AbortTransactionRecord::default());
@@ -300,7 +300,7 @@ fn a_transaction_shows_whole_or_not_at_all() {
 }
 
 #[test]
-fn frames_that_are_no_records_are_errors() {
+fn malformed_record_frames_fail_to_decode() {
     let good = topic("x", 1).at(0).encode().unwrap();
     assert_eq!(VersionedRecord::decode(&good).unwrap().record, topic("x", 1));
     for length in 0..good.len() {

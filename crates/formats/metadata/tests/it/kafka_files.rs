@@ -57,7 +57,7 @@ fn without_times(file: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn our_files_are_kafkas_to_the_byte_but_for_the_time() {
+fn written_snapshots_match_kafkas_bytes_except_for_timestamps() {
     for file in [BOOTSTRAP, VOTERS] {
         let read = snapshot::read(&Bytes::from_static(file)).unwrap();
         let written = snapshot::write(&read, LeaderEpoch::new(0), 5, 1 << 20).unwrap();
@@ -66,7 +66,7 @@ fn our_files_are_kafkas_to_the_byte_but_for_the_time() {
 }
 
 #[test]
-fn every_cut_and_every_flipped_byte_is_an_error() {
+fn truncation_and_corruption_of_checksummed_bytes_are_detected() {
     for file in [BOOTSTRAP, VOTERS] {
         for length in 0..file.len() {
             let cut = Bytes::copy_from_slice(&file[..length]);

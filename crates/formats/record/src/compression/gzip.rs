@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn one_member_comes_in_one_pass_up_to_a_mebibyte() {
+    fn a_single_member_up_to_1_mib_decompresses_in_one_pass() {
         for (length, in_one_pass) in
             [(1, true), (70_000, true), (1 << 20, true), (1_048_577, false)]
         {
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn members_behind_each_other_are_all_read_even_when_they_are_alike() {
+    fn identical_concatenated_members_are_all_decompressed() {
         let one = member(&words(5000));
         let (out, whole) = read(&[&one[..], &one[..]].concat());
         assert_eq!(out.unwrap(), [words(5000), words(5000)].concat());
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_damaged_is_refused_as_the_stream_does() {
+    fn corrupt_input_gives_the_same_result_as_the_streaming_decoder() {
         let good = member(&words(5000));
         let mut refused = 0;
         for at in 0..good.len() {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_room_is_made_for_what_so_few_bytes_cannot_become() {
+    fn an_impossible_size_in_the_trailer_causes_no_large_allocation() {
         let mut liar = member(b"short");
         let end = liar.len();
         liar[end - 4..].copy_from_slice(&(1u32 << 20).to_le_bytes());

@@ -28,7 +28,7 @@ fn payloads() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn every_codec_gives_back_what_it_was_given(input in payloads()) {
+    fn every_codec_round_trips(input in payloads()) {
         for codec in CODECS {
             let compressed = compress(codec, &input);
             let out = codec.decompress(compressed, input.len() as u64).expect("decompresses");
@@ -37,7 +37,7 @@ proptest! {
     }
 
     #[test]
-    fn over_a_used_scratch_the_same_comes_out(input in payloads(), before in 0usize..5_000) {
+    fn decompressing_into_a_reused_buffer_gives_the_same_result(input in payloads(), before in 0usize..5_000) {
         let mut scratch = vec![0xa5; before];
         for codec in Compression::ALL {
             let compressed = compress(codec, &input);
@@ -52,7 +52,7 @@ proptest! {
     }
 
     #[test]
-    fn wanted_pieces_come_out_where_they_lie_in_the_whole(input in payloads(), wanted: u64) {
+    fn partial_decompression_writes_requested_pieces_at_their_offsets(input in payloads(), wanted: u64) {
         for codec in Compression::ALL {
             let compressed = compress(codec, &input);
             let (mut whole, mut ends) = (Vec::new(), Vec::new());
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_decompress_or_fail_within_the_bound(input: Vec<u8>, prefix in 0usize..17) {
+    fn arbitrary_bytes_fail_or_decompress_within_the_size_limit(input: Vec<u8>, prefix in 0usize..17) {
         let xerial = b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
         for codec in CODECS {
             for bytes in [input.clone(), [&xerial[..prefix.min(16)], &input[..]].concat()] {
@@ -96,7 +96,7 @@ proptest! {
 }
 
 #[test]
-fn every_level_of_the_configuration_compresses() {
+fn valid_compression_levels_round_trip_and_others_are_rejected() {
     let input = b"one two one two one two".repeat(1_000);
     for codec in CODECS {
         let mut levels = vec![codec.level_default()];
@@ -135,7 +135,7 @@ fn writes_the_framings_that_kafka_writes() {
 }
 
 #[test]
-fn lz4_frames_are_what_another_reader_takes_for_frames() {
+fn lz4_frames_are_readable_by_lz4_flex() {
     let words = b"page_view,checkout,null,\"country\":\"DE\",".repeat(7_000);
     let random: Vec<u8> = (0..200_000u64)
         .map(|n| (n.wrapping_mul(n).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33) as u8)
@@ -152,7 +152,7 @@ fn lz4_frames_are_what_another_reader_takes_for_frames() {
 }
 
 #[test]
-fn reads_raw_snappy_and_frames_behind_each_other() {
+fn reads_raw_snappy_and_concatenated_frames() {
     let raw = snap::raw::Encoder::new().compress_vec(&[7; 100_000]).expect("compresses");
     let out = Compression::Snappy.decompress(raw.into(), 100_000).expect("decompresses");
     assert_eq!(out, vec![7; 100_000]);
@@ -193,7 +193,7 @@ fn lz4_reads_checksums_and_refuses_what_kafka_refuses() {
 }
 
 #[test]
-fn a_bomb_stops_at_the_bound() {
+fn a_decompression_bomb_stops_at_the_size_limit() {
     let zeros = vec![0; 64 << 20];
     for codec in CODECS {
         let bomb = compress(codec, &zeros);
@@ -213,7 +213,7 @@ fn a_snappy_block_that_claims_too_much_is_refused_before_it_is_allocated() {
 }
 
 #[test]
-fn cut_off_streams_are_errors_at_every_byte() {
+fn truncated_streams_fail_or_yield_a_prefix_of_the_input() {
     let input = b"some bytes that repeat, some bytes that repeat".repeat(3);
     for codec in CODECS {
         let whole = compress(codec, &input);
@@ -230,7 +230,7 @@ fn cut_off_streams_are_errors_at_every_byte() {
 }
 
 #[test]
-fn flipped_bits_never_panic_or_pass_the_bound() {
+fn flipped_bits_never_panic_or_exceed_the_size_limit() {
     let input = b"some bytes that repeat, some bytes that repeat".repeat(30);
     for codec in CODECS {
         let whole = compress(codec, &input);

@@ -26,7 +26,7 @@ fn headers() -> impl Strategy<Value = BatchHeader> {
 
 proptest! {
     #[test]
-    fn parse_undoes_encode(header in headers()) {
+    fn header_round_trips(header in headers()) {
         prop_assert_eq!(BatchHeader::parse(&header.encode()), Ok(header));
     }
 

@@ -107,7 +107,7 @@ fn old_messages_become_batches_with_the_same_records() {
 }
 
 #[test]
-fn the_header_of_an_old_message_is_told_in_the_terms_of_a_batch() {
+fn a_legacy_message_header_parses_as_a_batch_header() {
     for (hex, offset, timestamp) in [(PLAIN_0, 5, -1), (PLAIN_1, 5, 1000), (GZIP_1, 7, 1014)] {
         let old = bytes(hex);
         let header = BatchHeader::parse_stored(&old).expect("a message");
@@ -136,7 +136,7 @@ fn batches_of_all_magics_are_read_together() {
 }
 
 #[test]
-fn no_byte_that_is_changed_goes_unseen_or_panics() {
+fn corrupted_bytes_are_detected_without_panics() {
     for hex in [PLAIN_0, PLAIN_1, GZIP_0, SNAPPY_0, LZ4_0, GZIP_1] {
         let good = bytes(hex);
         // Skip the offset, which no checksum covers. A wrong length is detected.

@@ -82,7 +82,7 @@ fn log_append_time_replaces_timestamps_and_checksum() {
 }
 
 #[test]
-fn another_codec_of_the_topic_rewrites_the_batch() {
+fn a_batch_is_recompressed_when_the_topic_codec_differs() {
     for from in Compression::ALL {
         for to in Compression::ALL {
             let sent = patched(&batch(from, 5), |header| {
@@ -111,7 +111,7 @@ fn another_codec_of_the_topic_rewrites_the_batch() {
 }
 
 #[test]
-fn offsets_that_do_not_count_up_are_written_anew() {
+fn non_consecutive_offsets_are_reassigned() {
     let mut builder = BatchBuilder::new(Compression::None);
     for offset in [0, 4] {
         let record = crate::Record {
@@ -136,7 +136,7 @@ fn offsets_that_do_not_count_up_are_written_anew() {
 }
 
 #[test]
-fn headers_that_lie_are_refused() {
+fn inconsistent_batch_headers_are_rejected() {
     let good = batch(Compression::None, 3);
     let same = |_: &mut ValidateOptions<'_>| {};
     refused(

@@ -36,7 +36,7 @@ fn read(batch: &RecordBatch) -> Result<Vec<Record>, RecordError> {
 
 proptest! {
     #[test]
-    fn records_come_back_from_every_codec_with_their_offsets(records in records()) {
+    fn records_and_offsets_round_trip_with_every_codec(records in records()) {
         for codec in Compression::ALL {
             let mut builder = BatchBuilder::new(codec).base_offset(records[0].offset);
             for record in &records {
@@ -52,7 +52,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_payloads_are_errors_or_records_never_panics(
+    fn arbitrary_payloads_never_panic(
         payload: Vec<u8>,
         count in 0..100i32,
         codec in 0..8u8,
@@ -77,7 +77,7 @@ fn one(codec: Compression) -> Bytes {
 }
 
 #[test]
-fn cutting_stops_silently_at_a_cut_batch_and_loudly_at_a_bad_one() {
+fn batch_iterator_stops_at_a_truncated_batch_and_fails_on_a_corrupt_one() {
     let batch = one(Compression::None);
     let two = Bytes::from([&batch[..], &batch[..]].concat());
     for cut in 0..=two.len() {
@@ -94,7 +94,7 @@ fn cutting_stops_silently_at_a_cut_batch_and_loudly_at_a_bad_one() {
 }
 
 #[test]
-fn duplicate_header_keys_and_bytes_that_are_no_text_are_kept() {
+fn duplicate_and_non_utf8_header_keys_are_preserved() {
     let headers = [
         Header::new("same", "1"),
         Header::new("same", "2"),
@@ -108,7 +108,7 @@ fn duplicate_header_keys_and_bytes_that_are_no_text_are_kept() {
 }
 
 #[test]
-fn stamps_keep_the_checksum_right() {
+fn setting_offset_epoch_and_timestamp_keeps_the_crc_valid() {
     for codec in Compression::ALL {
         let before = RecordBatch::parse(&one(codec)).expect("whole");
         let mut bytes = BytesMut::from(before.bytes().clone());
@@ -133,7 +133,7 @@ fn stamps_keep_the_checksum_right() {
 }
 
 #[test]
-fn builders_refuse_what_cannot_be_a_batch() {
+fn builder_rejects_empty_batches_and_invalid_offsets() {
     assert_eq!(BatchBuilder::new(Compression::None).finish(), Err(BuildError::Empty));
     let mut builder = BatchBuilder::new(Compression::None).base_offset(Offset::new(10));
     let mut record = Record {

@@ -36,7 +36,7 @@ fn avro_schemas_are_written_as_apache_avro_writes_them() {
 }
 
 #[test]
-fn what_a_reference_defines_is_called_by_its_name() {
+fn referenced_avro_types_are_written_by_name_and_not_inlined() {
     let text = r#"{"name":"b.Inner","type":"fixed","size":2}"#;
     let references = [Reference { name: "b.Inner", text }];
     let outer = r#"{"type":"record","name":"a.Outer","fields":[{"name":"i","type":"b.Inner"}]}"#;
@@ -116,7 +116,7 @@ service S { option deprecated = true; rpc Go (M) returns (stream .a.b.M.N) { opt
 "#;
 
 #[test]
-fn protobuf_files_are_laid_out_in_one_way() {
+fn protobuf_files_have_a_canonical_layout() {
     let schema = Schema::parse(Format::Protobuf, FILE, &[]).unwrap();
     let expected = r#"syntax = "proto2";
 package a.b;
@@ -187,7 +187,7 @@ service S {
 }
 
 #[test]
-fn a_descriptor_says_what_its_file_says() {
+fn a_protobuf_file_round_trips_through_its_descriptor() {
     let file = r#"syntax = "proto3"; package p; import "google/protobuf/timestamp.proto";
         option go_package = "g"; option optimize_for = SPEED;
         message M { optional int32 a = 1; repeated E es = 2; map<string, .p.M.N> some_ns = 3;

@@ -54,22 +54,22 @@ fn holds(format: Format, table: &str) {
 }
 
 #[test]
-fn avro_schemas_follow_each_other_as_the_table_says() {
+fn avro_compatibility_matches_the_case_table() {
     holds(Format::Avro, include_str!("../pairs/avro.txt"));
 }
 
 #[test]
-fn json_schemas_follow_each_other_as_the_table_says() {
+fn json_schema_compatibility_matches_the_case_table() {
     holds(Format::Json, include_str!("../pairs/json.txt"));
 }
 
 #[test]
-fn protobuf_files_follow_each_other_as_the_table_says() {
+fn protobuf_compatibility_matches_the_case_table() {
     holds(Format::Protobuf, include_str!("../pairs/protobuf.txt"));
 }
 
 #[test]
-fn transitive_levels_look_at_every_version() {
+fn transitive_levels_check_every_version() {
     let text = |of: &str| format!(r#"{{"type":"record","name":"R","fields":[{of}]}}"#);
     let versions = [
         text(r#"{"name":"a","type":"int"}"#),
@@ -102,7 +102,7 @@ fn a_lenient_policy_lets_properties_be_added_to_open_objects() {
 }
 
 #[test]
-fn another_format_follows_only_without_a_level() {
+fn changing_the_schema_format_requires_compatibility_level_none() {
     let earlier = Schema::parse(Format::Avro, r#""string""#, &[]).unwrap();
     let new = Schema::parse(Format::Json, r#"{"type":"string"}"#, &[]).unwrap();
     for level in Level::all() {

@@ -14,7 +14,7 @@ fn avro(schema: &str, value: &str) -> Result<Vec<u8>, String> {
 }
 
 #[test]
-fn avro_values_have_the_bytes_of_the_specification() {
+fn avro_encoding_matches_the_specification() {
     let cases: [(&str, &str, &[u8]); 13] = [
         (r#""null""#, "null", &[]),
         (r#""boolean""#, "true", &[1]),
@@ -65,7 +65,7 @@ fn broken_avro_values_are_refused() {
 }
 
 #[test]
-fn protobuf_messages_are_read_as_they_were_written() {
+fn protobuf_messages_round_trip() {
     let file = r#"syntax = "proto3"; package p; message M {
         int32 a = 1; sint64 b = 2; repeated int32 c = 3; map<string, N> d = 4; E e = 5; bytes f = 6;
         double g = 7; fixed32 h = 8; repeated string i = 9; bool j = 10; uint64 k = 11;
@@ -89,7 +89,7 @@ fn checked(format: Format, schema: &str, data: &[u8]) -> String {
 }
 
 #[test]
-fn avro_data_is_checked_without_making_its_value() {
+fn avro_data_is_validated_without_deserializing() {
     let record = r#"{"type":"record","name":"R","fields":[
         {"name":"a","type":{"type":"array","items":["null","int"]}},
         {"name":"b","type":{"type":"map","values":"boolean"}},
@@ -134,7 +134,7 @@ fn avro_data_is_checked_without_making_its_value() {
 }
 
 #[test]
-fn protobuf_data_is_checked_without_making_its_value() {
+fn protobuf_data_is_validated_without_deserializing() {
     let file = r#"syntax = "proto2"; message M { message N { required fixed32 x = 1; }
         required int32 a = 1; repeated int32 b = 2; optional string c = 3; optional N d = 4;
         map<string, N> e = 5; repeated group G = 6 { optional bool x = 1; } optional double f = 7; }"#;

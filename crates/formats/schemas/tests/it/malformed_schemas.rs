@@ -8,7 +8,7 @@ fn refused(format: Format, text: &str) -> String {
 }
 
 #[test]
-fn broken_avro_schemas_are_refused_with_the_place() {
+fn invalid_avro_schemas_are_rejected_with_the_error_location() {
     let cases = [
         ("", "line 1, column 1: expected a value, found the end of the text"),
         ("1", "expected a type name, an object or an array, found 1"),
@@ -42,7 +42,7 @@ fn broken_avro_schemas_are_refused_with_the_place() {
 }
 
 #[test]
-fn broken_json_schemas_are_refused_with_the_place() {
+fn invalid_json_schemas_are_rejected_with_the_error_location() {
     let cases = [
         ("[]", "#: expected an object or a boolean, found []"),
         (
@@ -66,7 +66,7 @@ fn broken_json_schemas_are_refused_with_the_place() {
 }
 
 #[test]
-fn broken_protobuf_files_are_refused_with_the_place() {
+fn invalid_protobuf_files_are_rejected_with_the_error_location() {
     let cases = [
         ("{}", "line 1, column 1: expected a declaration"),
         ("message M {\n  int32 a;\n}", "line 2, column 10: expected `=`"),
@@ -95,7 +95,7 @@ fn broken_protobuf_files_are_refused_with_the_place() {
 }
 
 #[test]
-fn depth_and_size_have_a_bound() {
+fn nesting_depth_and_schema_size_are_limited() {
     let nested = |open: &str, close: &str| open.repeat(5_000) + &close.repeat(5_000);
     refused(Format::Avro, &nested(r#"{"type":"array","items":"#, "}"));
     refused(Format::Json, &nested(r#"{"not":"#, "}"));
@@ -115,7 +115,7 @@ fn depth_and_size_have_a_bound() {
 }
 
 #[test]
-fn schemas_that_refer_to_themselves_end() {
+fn compatibility_check_terminates_on_recursive_schemas() {
     let list = r#"{"type":"record","name":"L","fields":[{"name":"next","type":["null","L"]}]}"#;
     let loops = [
         (Format::Avro, list),
@@ -138,7 +138,7 @@ fn schemas_that_refer_to_themselves_end() {
 }
 
 #[test]
-fn alternatives_that_multiply_are_given_up() {
+fn exponential_any_of_combinations_are_reported_as_incompatible() {
     let alternatives = |shift: usize| {
         let all = (0..9).map(|at| {
             format!(r#"{{"properties":{{"p{}":{{"type":"string"}}}}}}"#, (at * 7 + shift) % 23)
@@ -169,7 +169,7 @@ fn byte_order_marks_and_windows_line_ends_do_not_matter() {
 }
 
 #[test]
-fn references_of_every_format_are_followed() {
+fn json_schema_and_protobuf_references_are_resolved() {
     let reference = [Reference { name: "other.json", text: r#"{"type":"string"}"# }];
     let schema = r#"{"properties":{"a":{"$ref":"other.json"}}}"#;
     Schema::parse(Format::Json, schema, &reference).unwrap();

@@ -100,7 +100,7 @@ fn messages_and_fields_of_protobuf_have_tags() {
 }
 
 #[test]
-fn places_that_are_not_there_are_given_back() {
+fn tag_changes_for_missing_paths_are_returned() {
     let mut schema = Schema::parse(Format::Json, r#"{"properties":{"a":{}}}"#, &[]).unwrap();
     let long = "object.".repeat(10_000);
     let changes =

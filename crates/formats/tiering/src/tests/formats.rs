@@ -33,7 +33,7 @@ fn plugin_manifest(chunk_index: &str, rest: &str) -> Result<Manifest, FormatErro
 }
 
 #[test]
-fn records_have_kafkas_bytes() {
+fn records_match_kafkas_encoding() {
     let partition = || partition(42);
     let started = |txn_index_empty| MetadataRecord::Segment {
         partition: partition(),
@@ -64,7 +64,7 @@ fn records_have_kafkas_bytes() {
 }
 
 #[test]
-fn records_go_to_kafkas_partitions() {
+fn records_are_partitioned_as_in_kafka() {
     let found = (0..8).map(|index| metadata_partition(partition(index).id, 50).get());
     assert_eq!(found.collect::<Vec<_>>(), [9, 49, 25, 46, 8, 10, 4, 43]);
 }
@@ -161,7 +161,7 @@ fn compressed_chunks_are_read_and_encrypted_ones_refused() {
 }
 
 #[test]
-fn a_damaged_marker_is_not_another_clusters() {
+fn a_corrupt_cluster_marker_is_an_error_and_not_another_cluster_id() {
     let marker = ClusterMarker { cluster_id: "abc".to_owned() };
     let text = String::from_utf8(marker.encode()).unwrap();
     assert_eq!(ClusterMarker::parse(text.as_bytes()), Ok(marker));

@@ -159,7 +159,7 @@ fn retention_counts_overlaps_and_failed_uploads_once() {
 }
 
 #[test]
-fn another_leaders_attempt_is_swept_only_once_it_is_redundant() {
+fn another_leaders_unfinished_upload_is_deleted_only_once_redundant() {
     let mut replica = Fixture::new(&[(0, 0)], &[0, 60, 120, 130]);
     let attempt = segment(1, &[(0, 0)], 100);
     replica.start(&attempt);

@@ -68,7 +68,7 @@ pub(crate) fn measure<T>(work: impl FnOnce() -> T) -> (T, Allocated) {
 }
 
 #[test]
-fn the_counter_counts() {
+fn allocation_counter_reports_peak_and_largest_allocation() {
     let (kept, allocated) = measure(|| {
         drop(vec![0u8; 10_000]);
         vec![0u8; 1000]

@@ -29,7 +29,7 @@ fn lengths_below_zero_and_above_the_limit_are_refused() {
 }
 
 #[test]
-fn a_request_goes_out_and_comes_in() {
+fn a_request_frame_round_trips() {
     for api in ApiKey::ALL.iter().filter(|api| **api == ApiKey::ApiVersions) {
         for version in api.versions().iter() {
             let request = Request::from(ApiVersionsRequest::default());
@@ -59,7 +59,7 @@ fn the_client_id_keeps_its_two_byte_length_in_flexible_headers() {
 }
 
 #[test]
-fn unknown_apis_and_versions_are_told_apart() {
+fn unknown_api_and_unsupported_version_are_distinct_errors() {
     let frame = |key: i16, version: i16| {
         let mut bytes = key.to_be_bytes().to_vec();
         bytes.extend(version.to_be_bytes());
@@ -85,7 +85,7 @@ fn unknown_apis_and_versions_are_told_apart() {
 }
 
 #[test]
-fn the_response_of_api_versions_has_the_old_header_always() {
+fn api_versions_response_always_uses_header_v0() {
     let response = Response::from(ApiVersionsResponse::default());
     let frame = encode_response(9, &response, 4).expect("default").to_bytes().expect("bytes");
     // Correlation id, error, an empty array, throttle time, no tags: no tags after the header.
@@ -190,7 +190,7 @@ fn a_fetch_response_is_a_list_of_byte_and_file_ranges() {
 }
 
 #[test]
-fn what_a_version_cannot_say_is_refused_unless_it_may_be_dropped() {
+fn fields_unsupported_by_a_version_fail_to_encode_unless_ignorable() {
     // A transactional id exists in every version; topic ids only since 13.
     let mut request = produce(Bytes::from_static(b"x").into());
     request.topic_data[0].topic_id = keld_types::Uuid::ONE;
@@ -219,7 +219,7 @@ fn what_a_version_cannot_say_is_refused_unless_it_may_be_dropped() {
 }
 
 #[test]
-fn texts_that_do_not_fit_and_tags_that_are_taken_are_refused() {
+fn oversized_strings_and_duplicate_tags_fail_to_encode() {
     let mut request = ApiVersionsRequest {
         client_software_name: "x".repeat(32_768).into(),
         ..ApiVersionsRequest::default()
@@ -238,7 +238,7 @@ fn texts_that_do_not_fit_and_tags_that_are_taken_are_refused() {
 }
 
 #[test]
-fn more_than_127_tagged_fields_are_counted_right() {
+fn more_than_127_tagged_fields_round_trip() {
     for count in [0u32, 1, 127, 128, 300, 10_000] {
         let mut request = ApiVersionsRequest::default();
         for tag in 0..count {

@@ -4,7 +4,7 @@ use crate::random_values::{Schema, Struct};
 use crate::schemas::every;
 
 #[test]
-fn a_default_message_is_written_as_the_schema_says() {
+fn a_default_message_encodes_the_schema_defaults() {
     for (recoder, message) in every() {
         for version in recoder.versions.iter() {
             let schema = Schema { message: &message, version };

@@ -153,7 +153,7 @@ fn every_message_and_version_agrees_with_kafkas_own_classes() {
 }
 
 #[test]
-fn an_untouched_message_has_kafkas_defaults() {
+fn message_defaults_match_kafkas() {
     let mut oracle = Oracle::start();
     let mut compared = 0;
     let mut differences = Vec::new();

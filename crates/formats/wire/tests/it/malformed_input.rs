@@ -39,7 +39,7 @@ fn read<M: Message>(version: i16, bytes: &[u8]) -> Result<M, DecodeError> {
 }
 
 #[test]
-fn a_count_of_two_thousand_million_topics_in_six_bytes_is_refused() {
+fn a_topic_count_of_two_billion_in_a_six_byte_body_is_rejected() {
     let body = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff, 0x00, 0x00]);
     let (result, allocated) = measure(|| decode_message::<MetadataRequest>(body, 4));
     let expected = DecodeError::CountBeyondEnd {
@@ -56,7 +56,7 @@ fn a_count_of_two_thousand_million_topics_in_six_bytes_is_refused() {
 }
 
 #[test]
-fn a_message_cut_at_any_byte_is_refused() {
+fn a_message_truncated_at_any_byte_is_rejected() {
     for (recoder, message) in every() {
         for version in [recoder.versions.min, recoder.versions.max] {
             let schema = Schema { message: &message, version };
@@ -73,7 +73,7 @@ fn a_message_cut_at_any_byte_is_refused() {
 }
 
 #[test]
-fn flipped_bits_never_panic_nor_reserve() {
+fn flipped_bits_never_panic_or_overallocate() {
     let (mut refused, mut read) = (0, 0);
     for (recoder, message) in every() {
         let versions = |round| recoder.versions.iter().map(move |version| (round, version));
@@ -101,7 +101,7 @@ fn flipped_bits_never_panic_nor_reserve() {
 }
 
 #[test]
-fn the_largest_lengths_at_any_place_never_reserve() {
+fn huge_lengths_at_any_position_never_overallocate() {
     for (recoder, message) in every() {
         let version = recoder.versions.max;
         let schema = Schema { message: &message, version };
@@ -120,7 +120,7 @@ fn the_largest_lengths_at_any_place_never_reserve() {
 }
 
 #[test]
-fn random_bytes_never_panic_nor_reserve() {
+fn random_bytes_never_panic_or_overallocate() {
     for (recoder, _) in every() {
         let mut random = Seeded::of(recoder.name, 13_000);
         for _ in 0..200 * rounds() {
@@ -141,7 +141,7 @@ fn random_bytes_never_panic_nor_reserve() {
 }
 
 #[test]
-fn null_where_it_is_forbidden_names_the_field() {
+fn unexpected_null_error_names_the_field() {
     let null = |field| DecodeError::UnexpectedNull { field };
     let mechanism = "SaslHandshakeRequest.Mechanism";
     assert_eq!(read::<SaslHandshakeRequest>(1, &[0xff, 0xff]), Err(null(mechanism)));
@@ -156,7 +156,7 @@ fn null_where_it_is_forbidden_names_the_field() {
 }
 
 #[test]
-fn text_that_is_not_utf8_names_the_field() {
+fn invalid_utf8_error_names_the_field() {
     let result = read::<SaslHandshakeRequest>(1, &[0, 3, b'a', 0xff, b'b']);
     let field = "SaslHandshakeRequest.Mechanism";
     assert_eq!(result, Err(DecodeError::InvalidUtf8 { field, valid: 1 }));
@@ -168,7 +168,7 @@ fn text_that_is_not_utf8_names_the_field() {
 }
 
 #[test]
-fn lengths_beyond_the_end_name_the_field() {
+fn length_out_of_bounds_error_names_the_field() {
     let field = "SaslHandshakeRequest.Mechanism";
     let expected = DecodeError::LengthBeyondEnd { field, length: 32_767, remaining: 2 };
     assert_eq!(read::<SaslHandshakeRequest>(1, &[0x7f, 0xff, 1, 2]), Err(expected));
@@ -236,7 +236,7 @@ fn reading_stops_where_the_message_ends() {
 }
 
 #[test]
-fn more_elements_than_kafka_takes_are_refused() {
+fn element_counts_above_kafkas_limits_are_rejected() {
     let body = |count: i32| {
         let mut body = count.to_be_bytes().to_vec();
         // Each element is an empty name.

@@ -100,7 +100,7 @@ fn memory_of_a_message_is_a_fixed_multiple_of_its_bytes() {
 }
 
 #[test]
-fn elements_far_larger_in_memory_than_on_the_wire_are_refused_together() {
+fn messages_with_too_many_tiny_elements_in_total_are_rejected() {
     // Two million empty names: one byte each, and a string each in memory.
     let count = 2_000_000_u32;
     let mut body = vec![];

@@ -55,7 +55,7 @@ fn produce() {
 }
 
 #[test]
-fn fetch_answer() {
+fn fetch_response_fields_match_the_kafka_protocol_crate() {
     use keld_wire::messages::fetch_response::{
         AbortedTransaction, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData,
     };

@@ -23,7 +23,7 @@ const TABLES: [&[Table]; 9] = [
 ];
 
 #[test]
-fn every_record_of_the_tables_becomes_kafkas_json() {
+fn every_record_type_converts_to_kafkas_json() {
     let messages = every();
     let mut compared = 0;
     for table in TABLES.concat() {
@@ -61,7 +61,7 @@ fn every_record_has_a_table() {
 }
 
 #[test]
-fn cut_and_hostile_records_are_errors() {
+fn malformed_records_never_panic_and_unknown_versions_are_rejected() {
     for table in TABLES.concat() {
         let version = table.versions.max;
         for fill in [0x00, 0x7f, 0x80, 0xff] {
@@ -84,7 +84,7 @@ fn cut_and_hostile_records_are_errors() {
 }
 
 #[test]
-fn base64_comes_back_as_bytes() {
+fn base64_is_decoded_and_invalid_text_is_rejected() {
     for (text, bytes) in
         [("", &b""[..]), ("AA==", &[0]), ("AAE=", &[0, 1]), ("/+8A", &[0xff, 0xef, 0])]
     {

@@ -8,7 +8,7 @@ use crate::schemas::every;
 use crate::seeded_random::Seeded;
 
 #[test]
-fn random_instances_of_every_message_and_version_come_back_byte_for_byte() {
+fn random_instances_of_every_message_and_version_round_trip_byte_for_byte() {
     let mut instances = 0;
     for (recoder, message) in every() {
         for version in recoder.versions.iter() {

@@ -19,7 +19,7 @@ pub(crate) fn every() -> Vec<(&'static Recoder, Message)> {
 }
 
 #[test]
-fn every_schema_has_its_message_and_reads_back_as_it_was_written() {
+fn every_schema_file_has_a_message_type_and_round_trips() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("schemas");
     let mut files = 0;
     for folder in std::fs::read_dir(root).expect("schemas are there") {

@@ -34,7 +34,7 @@ fn without_variables_the_node_is_a_single_node_cluster() {
 }
 
 #[test]
-fn a_compose_file_of_apaches_image_is_taken_as_it_is() {
+fn a_compose_file_for_the_apache_image_works_unchanged() {
     let NodeSpec { properties, cluster_id, .. } = node(&[
         ("KAFKA_NODE_ID", "1"),
         ("KAFKA_PROCESS_ROLES", "broker,controller"),
@@ -75,7 +75,7 @@ fn a_compose_file_with_zookeeper_starts_a_single_node_only() {
 }
 
 #[test]
-fn bitnamis_variables_have_a_prefix_of_their_own() {
+fn bitnami_variables_use_the_kafka_cfg_prefix() {
     let NodeSpec { properties, cluster_id, .. } = node(&[
         ("KAFKA_CFG_NODE_ID", "0"),
         ("KAFKA_CFG_PROCESS_ROLES", "controller,broker"),
@@ -145,7 +145,7 @@ fn keystores_and_passwords_come_from_the_secrets_directory() {
 }
 
 #[test]
-fn bitnamis_users_and_certificates_are_taken() {
+fn bitnami_users_and_certificates_are_applied() {
     fn mounted(path: &Path) -> io::Result<Vec<u8>> {
         let is_there = path.starts_with("/bitnami/kafka/config/certs");
         if is_there { Ok(b"PEM\n".to_vec()) } else { no_file(path) }
@@ -214,7 +214,7 @@ fn variables_of_applications_do_not_switch_bitnamis_defaults_off() {
 }
 
 #[test]
-fn security_options_that_no_listener_uses_are_named() {
+fn security_options_that_no_listener_uses_are_reported() {
     let error = start("", "ssl.client.auth=required", no_file).expect_err("no TLS listener");
     assert!(error.contains("option ssl.client.auth has no effect"), "{error}");
     let node = start("KAFKA_SASL_ENABLED_MECHANISMS=PLAIN", "", no_file).expect("a node");
@@ -249,7 +249,7 @@ fn mixed_prefixes_both_apply() {
 }
 
 #[test]
-fn data_that_an_earlier_release_put_into_bitnamis_directory_is_not_left_behind() {
+fn existing_data_in_the_bitnami_directory_is_used_or_stops_startup() {
     let volume: ReadFile = |path| match path.starts_with(BITNAMI_DATA) {
         true => Ok(Vec::new()),
         false => no_file(path),
@@ -262,7 +262,7 @@ fn data_that_an_earlier_release_put_into_bitnamis_directory_is_not_left_behind()
 }
 
 #[test]
-fn listener_options_find_their_listener() {
+fn listener_variables_map_to_per_listener_options() {
     let auth = "listener.name.sasl_ssl.ssl.client.auth";
     for (variable, option) in [
         ("KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH", auth),

@@ -104,7 +104,7 @@ mod tests {
     use crate::demo::terminal_redraw::HEIGHT;
 
     #[test]
-    fn a_day_of_the_shop_fits_a_terminal() {
+    fn the_shop_dashboard_fits_a_terminal() {
         let (mut site, mut statistics, mut sent) =
             (Site::new(2026, 43_200_000), Statistics::default(), [0; 3]);
         for event in (0..130).flat_map(|_| {

@@ -44,7 +44,7 @@ fn is_file(process: &Process, path: &str) -> bool {
 }
 
 #[test]
-fn a_dynamic_quorum_is_formatted_as_kafka_says_and_only_once() {
+fn a_dynamic_quorum_is_formatted_with_kafkas_output_and_only_once() {
     let (_simulation, process) = process(DYNAMIC);
     let (code, out, errors) = format(&process, "--standalone");
     assert_eq!((code, errors.as_str()), (0, ""));
@@ -152,7 +152,7 @@ fn invalid_arguments_get_kafkas_messages() {
 }
 
 #[test]
-fn a_directory_of_another_cluster_is_left_alone() {
+fn format_rejects_a_directory_of_another_cluster() {
     let (_simulation, process) = process(STATIC);
     assert_eq!(format(&process, "").0, 0);
     let (code, _, errors) = tool(&process, "format -t other -c /server.properties -g");
@@ -198,7 +198,7 @@ fn a_missing_metadata_log_stops_formatting() {
 }
 
 #[test]
-fn older_releases_bring_their_features() {
+fn older_release_versions_map_to_their_feature_levels() {
     let (_simulation, process) = process(STATIC);
     let (_, out, _) = tool(&process, "version-mapping -r 3.9");
     assert_eq!(

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_once_in_a_while_with_how_often_it_was_kept_back() {
+    fn a_repeated_message_is_logged_once_per_interval_with_the_suppressed_count() {
         let repeats = LogRateLimiter::default();
         let say =
             |what: &str, at: u64| repeats.should_log(what.to_owned(), Duration::from_secs(at));
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_longest_ago_is_forgotten_first() {
+    fn the_least_recently_logged_message_is_evicted_first() {
         let repeats = LogRateLimiter::default();
         let say = |what: usize, at: Duration| repeats.should_log(what.to_string(), at);
         for what in 0..=MESSAGES_MAX {

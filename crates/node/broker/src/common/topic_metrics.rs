@@ -205,7 +205,7 @@ mod tests {
     use keld_wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 
     #[test]
-    fn bytes_for_replicas_and_everyday_errors_are_left_out() {
+    fn replica_fetch_bytes_and_routine_errors_are_not_counted() {
         let partition = |error_code, length| {
             let mut records = Records::new();
             records.push(RecordsPart::External { handle: 0, length });

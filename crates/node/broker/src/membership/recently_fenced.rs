@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_fenced_is_told_of_for_a_while() {
+    fn a_fenced_broker_is_listed_for_a_limited_time() {
         let recently_fenced = Fenced::default();
         recently_fenced.note(&change(image(false), image(true)), EARLY);
         let last = EARLY + LISTED_FOR - Duration::from_millis(1);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_registers_comes_back_or_is_forgotten_is_not() {
+    fn newly_registered_unfenced_and_unregistered_brokers_are_not_listed() {
         let recently_fenced = Fenced::default();
         recently_fenced.note(&change(ClusterImage::empty(), image(true)), EARLY);
         assert!(recently_fenced.at(EARLY).is_empty());

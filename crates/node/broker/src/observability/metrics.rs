@@ -437,7 +437,7 @@ mod tests {
     use keld_wire::ApiKey;
 
     #[test]
-    fn everything_is_rendered_once() {
+    fn a_snapshot_is_rendered_as_openmetrics_series() {
         let times = ApiLatencies::new([ApiKey::Produce, ApiKey::Fetch]);
         let metrics = Metrics::new(Arc::clone(&times));
         times.of(ApiKey::Produce).unwrap().total.observe(Duration::from_millis(3));

@@ -48,7 +48,7 @@ const OPTIONS: [(&str, &str); 4] = [
 ];
 
 #[test]
-fn changes_are_told_with_values_before_and_after_and_without_secrets() {
+fn changes_are_audited_with_old_and_new_values_and_without_secrets() {
     let world = World::new(&OPTIONS);
     world.create("t", 1, &[("retention.ms", "1000")]);
     world.talk(|env| async move {
@@ -122,7 +122,7 @@ fn changes_are_told_with_values_before_and_after_and_without_secrets() {
 }
 
 #[test]
-fn refusals_and_uses_are_told_once_in_a_while() {
+fn repeated_denials_and_accesses_are_audited_only_once() {
     let options = [OPTIONS[0], OPTIONS[1], OPTIONS[3]];
     let world = World::new(&options);
     let ask = |name: &'static str| {

@@ -173,7 +173,7 @@ impl World {
 }
 
 #[test]
-fn no_api_is_reached_without_its_rights() {
+fn every_api_requires_its_acls() {
     use PatternType::{Literal, Prefixed};
     use Permission::{Allow, Deny};
     let world = World::new(&AUTHORIZER);
@@ -243,7 +243,7 @@ fn a_super_user_may_do_everything() {
 /// Revoking an ACL must affect an open fetch session, although only the session's first request
 /// lists its partitions.
 #[test]
-fn a_session_shows_nothing_any_more_once_the_right_is_gone() {
+fn revoking_read_access_takes_effect_in_an_open_fetch_session() {
     let world = World::new(&AUTHORIZER);
     let topic_id = world.topic();
     let read =
@@ -305,7 +305,7 @@ async fn share(
 }
 
 #[test]
-fn a_share_session_gives_and_takes_nothing_while_the_right_is_gone() {
+fn a_share_session_cannot_fetch_or_acknowledge_while_access_is_revoked() {
     use PatternType::Literal;
     use wire::share_fetch_request as asked;
     let options = [

@@ -108,7 +108,7 @@ fn commit(group: &str, id: TopicId, offset: i64) -> OffsetCommitRequest {
 }
 
 #[test]
-fn committed_offsets_are_compacted_and_found_again() {
+fn committed_offsets_survive_compaction_and_a_restart() {
     let mut world = World::new(OPTIONS);
     let id = world.create("t", 1, &[]);
     for round in 1..=3 {
@@ -177,7 +177,7 @@ fn large_batch(round: usize) -> Bytes {
 }
 
 #[test]
-fn reading_and_writing_is_held_back() {
+fn cleaner_io_is_throttled_to_the_configured_rate() {
     // About 3 MB are read twice, which takes a minute at 100 kB/s.
     let slow = [OPTIONS, &[("log.cleaner.io.max.bytes.per.second", "100000.0")]].concat();
     let world = World::new(&slow);
@@ -199,7 +199,7 @@ fn reading_and_writing_is_held_back() {
 }
 
 #[test]
-fn a_damaged_log_is_left_alone_and_the_others_are_not() {
+fn a_corrupt_log_is_marked_uncleanable_and_other_logs_are_still_compacted() {
     let world = World::new(OPTIONS);
     let configs = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")];
     world.create("bad", 1, &configs);

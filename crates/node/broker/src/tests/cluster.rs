@@ -119,7 +119,7 @@ async fn dirs(client: &mut Client) -> Vec<(String, i16, Vec<String>)> {
 }
 
 #[test]
-fn metadata_is_answered_at_every_version() {
+fn metadata_is_served_at_every_version() {
     let world = World::new(&[]);
     let id = world.create("t", 2, &[]);
     world.talk(|env| async move {
@@ -159,7 +159,7 @@ fn metadata_is_answered_at_every_version() {
 }
 
 #[test]
-fn a_topic_that_a_client_names_comes_into_being_where_that_is_allowed() {
+fn a_metadata_request_auto_creates_a_topic_only_if_allowed() {
     let code = |response: &MetadataResponse| response.topics[0].error_code;
     let world = World::new(&[("num.partitions", "3")]);
     world.talk(|env| async move {
@@ -190,7 +190,7 @@ fn a_topic_that_a_client_names_comes_into_being_where_that_is_allowed() {
 }
 
 #[test]
-fn the_cluster_is_described_at_both_kinds_of_listener() {
+fn describe_cluster_works_on_broker_and_controller_listeners() {
     let world = World::new(&[]);
     world.create("t", 3, &[]);
     world.talk(|env| async move {
@@ -284,7 +284,7 @@ fn producer_ids_are_unique_over_restarts_and_shown_with_their_state() {
 }
 
 #[test]
-fn the_end_of_a_leader_epoch_is_told() {
+fn offset_for_leader_epoch_returns_the_end_offset_of_the_epoch() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -375,7 +375,7 @@ fn a_replica_moves_between_directories_under_load_and_over_a_restart() {
 }
 
 #[test]
-fn moves_between_directories_share_the_rate_that_is_asked_for() {
+fn log_dir_moves_share_the_configured_throttle_rate() {
     let rate = ("replica.alter.log.dirs.io.max.bytes.per.second", "1000000");
     let world = World::with_dirs(&DIRS, &[rate, ("num.replica.alter.log.dirs.threads", "2")]);
     for topic in ["t", "u"] {
@@ -416,7 +416,7 @@ fn moves_between_directories_share_the_rate_that_is_asked_for() {
 /// After a crash while a replica moves between log directories, the complete replica must be served
 /// from exactly one directory.
 #[test]
-fn a_move_survives_a_crash_after_every_change_of_the_disk() {
+fn a_log_dir_move_survives_a_crash_after_every_disk_operation() {
     // Every acknowledged record is durable.
     let world = World::with_dirs(&DIRS, &[]);
     world.create("t", 1, &[("flush.messages", "1"), ("segment.bytes", "1048576")]);
@@ -489,7 +489,7 @@ fn finishes(world: &World, target: &str) -> bool {
 }
 
 #[test]
-fn moves_that_cannot_be_are_refused_as_kafka_does() {
+fn invalid_log_dir_moves_get_kafkas_error_codes() {
     let world = World::with_dirs(&DIRS, &[("cordoned.log.dirs", "/data/b")]);
     world.create("t", 1, &[]);
     let long = "x".repeat(230);

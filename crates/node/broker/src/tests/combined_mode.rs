@@ -141,7 +141,7 @@ impl Trio {
 }
 
 #[test]
-fn a_node_that_leads_everything_and_dies_is_replaced_in_a_moment() {
+fn killing_the_active_controller_node_pauses_writes_for_under_a_second() {
     for seed in 1..=5 {
         let mut trio = Trio::new(seed);
         let acknowledged = trio.producers();
@@ -162,7 +162,7 @@ fn a_node_that_leads_everything_and_dies_is_replaced_in_a_moment() {
 }
 
 #[test]
-fn a_node_that_comes_back_answers_no_client_before_it_has_the_metadata() {
+fn a_restarted_node_serves_no_client_before_it_has_current_metadata() {
     let mut trio = Trio::new(1);
     trio.create();
     let disks: BTreeMap<i32, SimDisk> = (1..=3).map(|id| (id, trio.kill(id))).collect();
@@ -192,7 +192,7 @@ fn a_node_that_comes_back_answers_no_client_before_it_has_the_metadata() {
 /// When all nodes die together, none has to wait for an old broker session to expire, because the
 /// nodes that knew those sessions died too.
 #[test]
-fn nodes_that_all_died_are_back_in_a_moment() {
+fn after_all_nodes_are_killed_they_register_again_without_a_session_timeout() {
     for seed in 1..=5 {
         let mut trio = Trio::new(seed);
         trio.create();
@@ -217,7 +217,7 @@ fn nodes_that_all_died_are_back_in_a_moment() {
 }
 
 #[test]
-fn a_node_that_leads_everything_hands_over_when_it_stops() {
+fn the_active_controller_node_hands_over_leadership_on_shutdown() {
     for seed in 1..=5 {
         let mut trio = Trio::new(seed);
         let acknowledged = trio.producers();
@@ -238,7 +238,7 @@ fn a_node_that_leads_everything_hands_over_when_it_stops() {
 }
 
 #[test]
-fn nodes_that_all_stood_still_go_on() {
+fn writes_resume_after_all_nodes_were_paused() {
     for seed in 1..=3 {
         let trio = Trio::new(seed);
         let acknowledged = trio.producers();

@@ -100,7 +100,7 @@ fn describe() -> ConsumerGroupDescribeRequest {
 }
 
 #[test]
-fn members_share_a_topic_that_grows_and_go_on_after_a_restart() {
+fn members_rebalance_when_partitions_are_added_and_survive_a_restart() {
     let world = world(OPTIONS);
     let id = world.create("t", 2, &[]);
     let (a, b) = world.talk(move |env| async move {
@@ -192,7 +192,7 @@ fn members_share_a_topic_that_grows_and_go_on_after_a_restart() {
 }
 
 #[test]
-fn groups_have_options_of_their_own() {
+fn a_group_config_overrides_the_heartbeat_interval() {
     let world = world(OPTIONS);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -222,7 +222,7 @@ fn groups_have_options_of_their_own() {
 }
 
 #[test]
-fn brokers_that_do_not_offer_the_protocol_say_so() {
+fn a_disabled_consumer_protocol_returns_unsupported_version() {
     let world = world(&[("group.coordinator.rebalance.protocols", "classic")]);
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;

@@ -68,7 +68,7 @@ fn cut(world: &World, length: usize) {
 }
 
 #[test]
-fn a_flipped_bit_in_a_header_is_told() {
+fn a_flipped_bit_in_a_batch_header_returns_corrupt_message() {
     // The length, the magic byte.
     for at in [8, 16] {
         let (world, size) = world();
@@ -97,7 +97,7 @@ fn the_others_go_on(world: &World) {
 }
 
 #[test]
-fn a_flipped_bit_in_a_record_reaches_the_consumer_with_a_checksum_that_tells() {
+fn a_flipped_bit_in_a_record_is_served_and_fails_the_consumers_crc_check() {
     let (world, size) = world();
     let at = size + HEADER_LENGTH + 7;
     world.process.disk().flip_bits(&dir(SEGMENT), at as u64, 0x01).unwrap();
@@ -111,7 +111,7 @@ fn a_flipped_bit_in_a_record_reaches_the_consumer_with_a_checksum_that_tells() {
 }
 
 #[test]
-fn a_segment_that_was_cut_is_told() {
+fn a_truncated_segment_returns_a_storage_error_for_the_lost_batches() {
     for beyond in [0, 20, HEADER_LENGTH, HEADER_LENGTH + 5] {
         let (world, size) = world();
         // The segment is open, so its length was recorded before the truncation.
@@ -133,7 +133,7 @@ fn a_segment_that_was_cut_is_told() {
 }
 
 #[test]
-fn a_full_volume_refuses_a_batch_whole_and_goes_on_by_itself() {
+fn a_full_disk_rejects_the_whole_batch_and_writes_resume_when_space_is_free() {
     let (world, _) = world();
     let disk = world.process.disk().clone();
     let used = disk.space(&dir("/data")).unwrap();
@@ -156,7 +156,7 @@ fn a_full_volume_refuses_a_batch_whole_and_goes_on_by_itself() {
 /// A partition's files were removed. The partition is reported as unhealthy, the node keeps
 /// running, and writes resume once the lost records are deleted.
 #[test]
-fn a_segment_that_was_removed_costs_its_partition_only() {
+fn a_removed_segment_file_affects_only_its_partition() {
     let (world, _) = world();
     assert_eq!(world.node.troubled_partitions(), []);
     world.process.disk().remove_file(&dir(SEGMENT)).unwrap();
@@ -186,7 +186,7 @@ fn a_segment_that_was_removed_costs_its_partition_only() {
 /// A partition whose log cannot be opened at all is reported as unhealthy, with the name of the
 /// faulty file.
 #[test]
-fn a_log_that_cannot_be_opened_is_named_with_its_file() {
+fn a_log_that_cannot_be_opened_is_reported_with_the_faulty_file() {
     let (world, _) = world();
     let metadata = dir("/data/bad-0/partition.metadata");
     let file = world.process.disk().open(&metadata, OpenMode::Truncate).unwrap();

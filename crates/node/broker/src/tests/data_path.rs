@@ -87,7 +87,7 @@ pub(super) fn values(response: &FetchResponse, topic: usize, partition: usize) -
 }
 
 #[test]
-fn what_is_produced_at_any_version_is_fetched_at_any_version() {
+fn records_produced_at_any_version_can_be_fetched_at_any_version() {
     let world = World::new(&[]);
     let id = world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -121,7 +121,7 @@ fn what_is_produced_at_any_version_is_fetched_at_any_version() {
 }
 
 #[test]
-fn every_codec_is_kept_as_it_came() {
+fn batches_keep_the_producers_compression_codec() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -141,7 +141,7 @@ fn every_codec_is_kept_as_it_came() {
 }
 
 #[test]
-fn refused_records_are_told_in_kafkas_codes_and_the_next_request_works() {
+fn rejected_batches_get_kafkas_error_codes_and_the_connection_stays_usable() {
     let world = World::new(&[("message.max.bytes", "1000")]);
     let id = world.create("t", 1, &[]);
     world.create("keys", 1, &[("cleanup.policy", "compact")]);
@@ -208,7 +208,7 @@ fn refused_records_are_told_in_kafkas_codes_and_the_next_request_works() {
 }
 
 #[test]
-fn acks_zero_has_no_answer_and_an_error_ends_the_connection() {
+fn acks_zero_gets_no_response_and_an_error_closes_the_connection() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -222,7 +222,7 @@ fn acks_zero_has_no_answer_and_an_error_ends_the_connection() {
 }
 
 #[test]
-fn an_idempotent_producer_may_repeat_and_must_not_skip() {
+fn idempotent_produce_deduplicates_retries_and_rejects_gaps_and_old_epochs() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -252,7 +252,7 @@ fn an_idempotent_producer_may_repeat_and_must_not_skip() {
 }
 
 #[test]
-fn requests_that_come_together_are_answered_each_for_itself_and_in_order() {
+fn pipelined_produce_requests_get_individual_responses_in_order() {
     let world = World::new(&[]);
     world.create("t", 2, &[]);
     world.talk(|env| async move {
@@ -312,7 +312,7 @@ fn requests_that_come_together_are_answered_each_for_itself_and_in_order() {
 }
 
 #[test]
-fn a_fetch_waits_for_bytes_and_not_longer_than_it_said() {
+fn a_fetch_waits_for_min_bytes_up_to_max_wait_ms() {
     let world = World::new(&[]);
     world.create("t", 2, &[]);
     world.talk(|env| async move {
@@ -344,7 +344,7 @@ fn a_fetch_waits_for_bytes_and_not_longer_than_it_said() {
 }
 
 #[test]
-fn sizes_are_kept_but_one_batch_always_comes() {
+fn fetch_size_limits_apply_but_the_first_batch_is_always_returned() {
     let world = World::new(&[]);
     world.create("t", 3, &[]);
     world.talk(|env| async move {
@@ -378,7 +378,7 @@ fn sizes_are_kept_but_one_batch_always_comes() {
 }
 
 #[test]
-fn a_piece_of_a_batch_is_left_out_and_not_waited_for() {
+fn a_fetch_omits_a_partial_batch_and_does_not_wait_for_it() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -401,7 +401,7 @@ fn a_piece_of_a_batch_is_left_out_and_not_waited_for() {
 }
 
 #[test]
-fn a_reader_behind_is_answered_at_once_however_much_he_wants() {
+fn a_lagging_consumer_gets_an_immediate_response_regardless_of_min_bytes() {
     let world = World::new(&[]);
     world.create("segments", 1, &[("segment.bytes", "1048576")]);
     world.create("limits", 2, &[]);
@@ -491,7 +491,7 @@ fn a_fetch_session_leaves_out_what_did_not_change() {
 }
 
 #[test]
-fn fetches_of_what_is_not_there_are_told_so() {
+fn fetches_with_an_unknown_topic_offset_epoch_or_replica_get_errors() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -518,7 +518,7 @@ fn fetches_of_what_is_not_there_are_told_so() {
 }
 
 #[test]
-fn offsets_are_listed_by_place_and_time_as_each_version_knows() {
+fn list_offsets_resolves_timestamps_and_the_offset_specs_of_each_version() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -588,7 +588,7 @@ fn offsets_are_listed_by_place_and_time_as_each_version_knows() {
 }
 
 #[test]
-fn a_flush_that_the_topic_demands_comes_before_the_answer() {
+fn with_flush_messages_1_a_record_is_synced_before_it_is_acknowledged() {
     let world = World::new(&[]);
     world.create("t", 1, &[("flush.messages", "1")]);
     let disk = world.process.disk().clone();
@@ -626,7 +626,7 @@ fn records_survive_a_clean_stop_and_a_killed_process() {
 }
 
 #[test]
-fn a_failed_directory_goes_offline_alone() {
+fn a_failed_log_dir_takes_only_its_own_partitions_offline() {
     let dirs = ["/one", "/two"];
     let world = World::with_dirs(&dirs, &[]);
     world.create("t", 2, &[("flush.messages", "1")]);

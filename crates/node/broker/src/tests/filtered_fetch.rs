@@ -67,7 +67,7 @@ pub(super) async fn search(
 }
 
 #[test]
-fn only_batches_that_may_have_what_is_sought_are_sent() {
+fn only_batches_that_may_match_the_filter_are_sent() {
     world().talk(|env| async move {
         for bytes in [100, 1 << 20, 8 << 20] {
             assert_eq!(search(&env, "needle", (0, 20), bytes).await, (vec![1, 4, 6, 8], 12));
@@ -79,7 +79,7 @@ fn only_batches_that_may_have_what_is_sought_are_sent() {
 }
 
 #[test]
-fn a_search_that_the_broker_does_not_do_gets_everything() {
+fn an_invalid_or_too_large_pattern_returns_all_batches() {
     world().talk(|env| async move {
         for pattern in ["(", r"\w{100}", &"long".repeat(300)] {
             assert_eq!(search(&env, pattern, (0, 20), 8 << 20).await, ((0..10).collect(), 0));
@@ -88,7 +88,7 @@ fn a_search_that_the_broker_does_not_do_gets_everything() {
 }
 
 #[test]
-fn what_is_left_out_counts_for_the_quota_of_its_reader() {
+fn filtered_out_bytes_count_against_the_consumers_quota() {
     world().talk(|env| async move {
         limit_every(&env, "client-id", "consumer_byte_rate", 30_000.0).await;
         let mut request = fetch_from(0);

@@ -211,7 +211,7 @@ async fn committed(
 }
 
 #[test]
-fn coordinator_is_made_when_first_asked_for() {
+fn the_first_find_coordinator_request_creates_the_offsets_topic() {
     let world = World::new(OPTIONS);
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
@@ -263,7 +263,7 @@ fn coordinator_is_made_when_first_asked_for() {
 }
 
 #[test]
-fn members_share_a_group_and_find_it_again_after_a_restart() {
+fn members_rebalance_and_the_group_survives_a_restart() {
     let world = world();
     let id = world.create("t", 1, &[]);
     let (first, second) = world.talk(move |env| async move {
@@ -368,7 +368,7 @@ fn offsets_are_committed_and_fetched_at_every_version() {
 }
 
 #[test]
-fn group_requests_are_answered_at_every_version() {
+fn group_requests_are_served_at_every_version() {
     let world = world();
     let id = world.create("t", 1, &[]);
     world.talk(move |env| async move {
@@ -458,7 +458,7 @@ fn group_requests_are_answered_at_every_version() {
 }
 
 #[test]
-fn parked_member_is_told_when_the_node_stops() {
+fn pending_join_group_gets_not_coordinator_when_the_node_stops() {
     let world = World::new(&[("offsets.topic.num.partitions", "1")]);
     world.talk(|env| async move { found(&mut Client::connect(&env).await, "g").await });
     let node = std::sync::Arc::clone(&world.node);
@@ -482,7 +482,7 @@ fn parked_member_is_told_when_the_node_stops() {
 }
 
 #[test]
-fn session_ends_while_nobody_asks() {
+fn member_session_expires_without_any_further_request() {
     let world = world();
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
@@ -499,7 +499,7 @@ fn session_ends_while_nobody_asks() {
 }
 
 #[test]
-fn offsets_of_a_deleted_topic_go_with_it() {
+fn deleting_a_topic_deletes_its_committed_offsets() {
     let world = world();
     let id = world.create("t", 1, &[]);
     world.talk(move |env| async move {
@@ -523,7 +523,7 @@ fn offsets_of_a_deleted_topic_go_with_it() {
 }
 
 #[test]
-fn commit_is_answered_when_it_is_durable_where_the_topic_demands_that() {
+fn with_flush_messages_1_a_commit_fails_if_the_fsync_fails() {
     let world = world();
     let id = world.create("t", 1, &[]);
     let alter = IncrementalAlterConfigsRequest {
@@ -564,7 +564,7 @@ fn commit_is_answered_when_it_is_durable_where_the_topic_demands_that() {
 }
 
 #[test]
-fn commit_that_cannot_be_written_is_refused_and_not_seen() {
+fn commit_that_cannot_be_written_gets_not_coordinator() {
     let world = world();
     let id = world.create("t", 1, &[]);
     world.talk(move |env| async move {
@@ -649,7 +649,7 @@ fn a_coordinator_outlives_an_isr_that_falls_below_the_minimum() {
 }
 
 #[test]
-fn a_commit_that_replicas_lack_is_refused_in_time_for_the_heartbeat_behind_it() {
+fn an_unreplicated_commit_times_out_before_the_members_session_expires() {
     let world = world();
     let id = world.create("t", 1, &[]);
     let (mut client, joined) = world.talk(|env| async move {
@@ -677,7 +677,7 @@ fn a_commit_that_replicas_lack_is_refused_in_time_for_the_heartbeat_behind_it() 
 }
 
 #[test]
-fn groups_whose_log_cannot_be_read_for_a_moment_are_loaded_after_all() {
+fn groups_are_loaded_after_a_transient_read_error() {
     let world = world();
     let id = world.create("t", 1, &[]);
     world.talk(move |env| async move {

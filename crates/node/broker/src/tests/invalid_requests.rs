@@ -20,7 +20,7 @@ fn hello() -> ApiVersionsRequest {
 }
 
 #[test]
-fn unanswerable_frames_end_their_connection_only() {
+fn a_malformed_or_unsupported_request_closes_only_its_own_connection() {
     let world = World::new(&[]);
     world.talk(|env| async move {
         let mut good = Client::connect(&env).await;
@@ -57,7 +57,7 @@ fn unanswerable_frames_end_their_connection_only() {
 }
 
 #[test]
-fn api_versions_of_the_future_is_answered_at_version_zero() {
+fn an_unsupported_api_versions_version_gets_a_version_0_error_response() {
     let world = World::new(&[]);
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
@@ -77,7 +77,7 @@ fn api_versions_of_the_future_is_answered_at_version_zero() {
 }
 
 #[test]
-fn api_versions_tells_what_is_served_and_which_features_hold() {
+fn api_versions_lists_supported_apis_and_finalized_features() {
     let world = World::new(&[]);
     let answer = world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
@@ -124,7 +124,7 @@ async fn telemetry_apis(client: &mut Client, library: &str) -> Vec<i16> {
 }
 
 #[test]
-fn clients_are_told_of_telemetry_once_somebody_asks_for_theirs() {
+fn telemetry_apis_are_advertised_to_java_clients_and_to_subscription_matches() {
     let world = World::new(&[]);
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;

@@ -105,7 +105,7 @@ fn topics_in(disk: &SimDisk, path: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn log_dirs_may_be_written_in_another_order() {
+fn log_dirs_can_be_reordered() {
     let disk = written(&["/a", "/b"], &[]);
     let world = start(disk, &["/b", "/a"], &[]).unwrap();
     has_all(&world);
@@ -113,7 +113,7 @@ fn log_dirs_may_be_written_in_another_order() {
 }
 
 #[test]
-fn a_new_disk_may_stand_first() {
+fn a_new_disk_can_be_listed_first_in_log_dirs() {
     let disk = written(&["/a"], &[]);
     let why = refusal(&disk, &["/new", "/a"], &[]);
     assert!(why.contains("/new") && why.contains("storage format"), "{why}");
@@ -128,7 +128,7 @@ fn a_new_disk_may_stand_first() {
 }
 
 #[test]
-fn an_option_that_names_an_empty_place_for_the_metadata_is_refused() {
+fn a_metadata_log_dir_without_the_existing_metadata_log_is_refused() {
     let disk = written(&["/a", "/b"], &[]);
     format_new(&disk, "/m", 1);
     for place in ["/m", "/b"] {
@@ -141,7 +141,7 @@ fn an_option_that_names_an_empty_place_for_the_metadata_is_refused() {
 /// A node must not start a new, empty cluster when its metadata disk is unmounted or no longer
 /// configured, because that cluster would not know the existing partitions.
 #[test]
-fn no_empty_cluster_begins_beside_partitions() {
+fn a_node_with_partitions_refuses_to_start_without_its_metadata_log() {
     let apart = [("metadata.log.dir", "/m")];
     let disk = {
         let disk = SimDisk::new();
@@ -167,7 +167,7 @@ fn no_empty_cluster_begins_beside_partitions() {
 /// A node that finds two metadata logs, as after an empty cluster was started next to the real one,
 /// must not pick the shorter one on its own.
 #[test]
-fn of_two_metadata_logs_the_shorter_is_not_taken_unasked() {
+fn a_node_with_two_metadata_logs_refuses_to_default_to_the_shorter_one() {
     let disk = written(&["/a"], &[]);
     format_new(&disk, "/b", 1);
     let other = World::new(&[]).stopped();
@@ -214,7 +214,7 @@ fn partitions_of_a_missing_disk_are_offline_until_it_is_back() {
 }
 
 #[test]
-fn disks_may_change_places() {
+fn disks_can_swap_mount_points() {
     let disk = written(&["/a", "/b"], &[]);
     for (from, to) in [("/a", "/away"), ("/b", "/a"), ("/away", "/b")] {
         disk.rename(&dir(from), &dir(to)).unwrap();

@@ -74,7 +74,7 @@ fn set_option(world: &World, topic: &str, name: &str, value: &str) {
 }
 
 #[test]
-fn segments_that_nobody_touches_are_deleted_when_they_are_old_and_their_files_after_the_delay() {
+fn idle_segments_expire_by_retention_and_their_files_are_removed_after_the_delay() {
     let world = World::new(&[("log.retention.check.interval.ms", "60000")]);
     let options = [("retention.ms", "3600000"), ("file.delete.delay.ms", "300000")];
     world.create("t", 1, &options);
@@ -90,7 +90,7 @@ fn segments_that_nobody_touches_are_deleted_when_they_are_old_and_their_files_af
 }
 
 #[test]
-fn a_shorter_retention_takes_effect_on_logs_that_nobody_touches() {
+fn a_shorter_retention_takes_effect_on_idle_logs() {
     for (resource, name) in [("t", "retention.ms"), ("", "log.retention.ms")] {
         let world = World::new(&[]);
         world.create("t", 1, &[]);
@@ -109,7 +109,7 @@ fn a_shorter_retention_takes_effect_on_logs_that_nobody_touches() {
 }
 
 #[test]
-fn a_log_that_became_too_large_is_cut_at_the_next_check() {
+fn a_log_above_retention_bytes_is_trimmed_at_the_next_check() {
     let world = World::new(&[]);
     world.create("t", 1, &[("retention.bytes", "1500000"), ("segment.bytes", "1048576")]);
     world.run_for(11 * MINUTE);
@@ -122,7 +122,7 @@ fn a_log_that_became_too_large_is_cut_at_the_next_check() {
 }
 
 #[test]
-fn producers_that_stay_idle_are_forgotten() {
+fn idle_producer_ids_expire() {
     let options = [
         ("producer.id.expiration.ms", "3600000"),
         ("producer.id.expiration.check.interval.ms", "60000"),
@@ -140,7 +140,7 @@ fn producers_that_stay_idle_are_forgotten() {
 }
 
 #[test]
-fn what_waits_for_a_flush_by_time_is_flushed_then() {
+fn unsynced_records_are_flushed_after_flush_ms() {
     let world = World::new(&[]);
     world.create("t", 1, &[("keld.durability", "replicated"), ("flush.ms", "600000")]);
     write(&world, named("t", batch(&["x"])));
@@ -169,7 +169,7 @@ fn an_idle_partition_holds_no_descriptor() {
 }
 
 #[test]
-fn an_idle_node_looks_at_no_partition() {
+fn an_idle_node_visits_no_partition() {
     let world = World::new(&[]);
     world.create("t", 50, &[]);
     let gone = world.create("gone", 50, &[]);

@@ -197,7 +197,7 @@ impl Cluster {
 }
 
 #[test]
-fn brokers_join_and_forward_what_clients_ask() {
+fn brokers_register_and_forward_admin_requests_to_the_controller() {
     let cluster = Cluster::new(3);
     assert_eq!(cluster.active(), [1, 2, 3]);
     cluster.create(2, &[&[1, 2, 3], &[2, 3, 1]]);
@@ -251,7 +251,7 @@ fn a_broker_that_dies_is_fenced_and_comes_back_in_a_new_epoch() {
 }
 
 #[test]
-fn a_broker_that_stops_hands_over_first_and_may_come_back_at_once() {
+fn controlled_shutdown_moves_leadership_and_allows_an_immediate_restart() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2], &[2, 1]]);
     let disk = cluster.stop(1);
@@ -312,7 +312,7 @@ fn leaders_propose_an_isr_to_the_controller() {
 }
 
 #[test]
-fn clients_elect_and_reassign_by_way_of_any_broker() {
+fn leader_elections_and_reassignments_work_through_any_broker() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2]]);
     use wire::alter_partition_reassignments_request as request;

@@ -190,7 +190,7 @@ impl Quorum {
 }
 
 #[test]
-fn what_a_majority_has_outlives_the_leader() {
+fn committed_metadata_survives_a_leader_failover() {
     for seed in 1..=5 {
         let mut quorum = Quorum::started(seed, &[]);
         let first = quorum.leader();
@@ -210,7 +210,7 @@ fn what_a_majority_has_outlives_the_leader() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() {
+fn an_isolated_leader_commits_nothing_and_rejoins_as_a_follower() {
     let quorum = Quorum::started(7, &[]);
     let first = quorum.leader();
     quorum.decide("111111");
@@ -233,7 +233,7 @@ fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() {
 }
 
 #[test]
-fn a_node_with_an_empty_disk_takes_the_snapshot() {
+fn a_node_with_an_empty_disk_catches_up_from_a_snapshot() {
     let options = [
         ("metadata.log.max.record.bytes.between.snapshots", "1500"),
         ("metadata.max.retention.bytes", "4000"),
@@ -280,7 +280,7 @@ fn voter(id: i32) -> Voter {
 }
 
 #[test]
-fn voters_are_added_and_removed_while_the_quorum_decides() {
+fn voters_are_added_and_removed_and_the_quorum_keeps_committing() {
     let mut quorum = Quorum::new(11, false, &[]);
     // Node 1 starts as the only voter, and the others as observers.
     let disk = SimDisk::new();

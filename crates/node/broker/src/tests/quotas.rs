@@ -21,7 +21,7 @@ pub(super) async fn limit_every(env: &Env, kind: &str, key: &str, value: f64) {
 }
 
 #[test]
-fn who_produces_too_much_is_told_and_waits() {
+fn a_producer_over_its_quota_gets_a_throttle_time_and_is_delayed() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -49,7 +49,7 @@ fn who_produces_too_much_is_told_and_waits() {
 }
 
 #[test]
-fn a_changed_limit_holds_for_a_connection_that_is_open() {
+fn a_changed_quota_applies_to_an_open_connection() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -64,7 +64,7 @@ fn a_changed_limit_holds_for_a_connection_that_is_open() {
 }
 
 #[test]
-fn requests_that_are_appended_together_count_one_by_one() {
+fn coalesced_produce_requests_count_against_the_quota_individually() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -84,7 +84,7 @@ fn requests_that_are_appended_together_count_one_by_one() {
 }
 
 #[test]
-fn who_reads_too_much_gets_nothing_until_later_and_then_all() {
+fn a_consumer_over_its_quota_gets_empty_responses_but_eventually_all_records() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {
@@ -192,7 +192,7 @@ pub(super) fn fetch_from(offset: i64) -> wire::FetchRequest {
 }
 
 #[test]
-fn who_changes_too_much_is_refused_until_he_owes_nothing() {
+fn mutations_over_the_controller_quota_are_rejected_until_it_refills() {
     let world = World::new(&[]);
     world.talk(|env| async move {
         limit_every(&env, "user", "controller_mutation_rate", 1.0).await;
@@ -224,7 +224,7 @@ fn who_changes_too_much_is_refused_until_he_owes_nothing() {
 }
 
 #[test]
-fn who_connects_too_often_is_not_served() {
+fn connections_over_the_creation_rate_quota_are_closed() {
     let world = World::new(&[]);
     world.talk(|env| async move {
         limit_every(&env, "ip", "connection_creation_rate", 1.0).await;

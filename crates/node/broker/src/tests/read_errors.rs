@@ -70,7 +70,7 @@ async fn one_is_offline(client: &mut Client, response: &FetchResponse) {
 }
 
 #[test]
-fn a_look_up_that_fails_is_answered_with_a_storage_error() {
+fn a_failed_lookup_returns_a_storage_error() {
     let (world, _) = world();
     break_reads(&world, 0);
     world.talk(|env| async move {
@@ -81,7 +81,7 @@ fn a_look_up_that_fails_is_answered_with_a_storage_error() {
 }
 
 #[test]
-fn a_cold_look_up_that_fails_is_answered_with_a_storage_error_after_one_read() {
+fn a_failed_cold_lookup_returns_a_storage_error_after_one_read() {
     let (world, slow) = world();
     slow.chill();
     break_reads(&world, 0);
@@ -94,7 +94,7 @@ fn a_cold_look_up_that_fails_is_answered_with_a_storage_error_after_one_read() {
 }
 
 #[test]
-fn records_that_cannot_be_sent_end_the_connection_and_the_next_answer_says_why() {
+fn a_read_error_mid_response_closes_the_connection_and_the_next_fetch_reports_it() {
     let (world, _) = world();
     // The lookup's read succeeds. The next one fails after the response length has been committed
     // to.

@@ -156,7 +156,7 @@ async fn check(client: &mut super::support::Client, expected: &[u8]) {
 }
 
 #[test]
-fn a_node_serves_and_restarts_on_the_machine() {
+fn a_node_serves_and_restarts_on_the_real_os() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("data").display().to_string();
     let runtime = OsRuntime::start(2, 4).unwrap();

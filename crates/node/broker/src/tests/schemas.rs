@@ -72,7 +72,7 @@ fn outcome(response: &ProduceResponse) -> (ErrorCode, Option<(i32, String)>) {
 }
 
 #[test]
-fn a_batch_with_a_record_of_no_schema_is_refused_whole_with_its_index() {
+fn a_record_that_fails_validation_rejects_the_batch_and_its_index_is_reported() {
     let world = world(Some(Duration::from_secs(1)));
     let none = (ErrorCode::NONE, None);
     let wrong =
@@ -103,7 +103,7 @@ fn a_batch_with_a_record_of_no_schema_is_refused_whole_with_its_index() {
 }
 
 #[test]
-fn only_those_wait_who_name_what_the_node_has_not_heard_of() {
+fn only_requests_with_an_unknown_schema_wait_for_the_lookup() {
     let world = world(Some(Duration::from_secs(3)));
     world.talk(|env| async move {
         let (mut waiting, mut other) = (Client::connect(&env).await, Client::connect(&env).await);
@@ -119,7 +119,7 @@ fn only_those_wait_who_name_what_the_node_has_not_heard_of() {
 }
 
 #[test]
-fn where_nobody_can_say_the_producer_is_to_try_again() {
+fn a_missing_registry_or_a_timed_out_schema_lookup_returns_a_retriable_error() {
     for takes in [None, Some(Duration::from_secs(3600))] {
         world(takes).talk(|env| async move {
             let mut client = Client::connect(&env).await;
@@ -130,7 +130,7 @@ fn where_nobody_can_say_the_producer_is_to_try_again() {
 }
 
 #[test]
-fn requests_that_come_together_keep_their_order() {
+fn pipelined_produce_requests_keep_their_order() {
     let world = world(Some(Duration::from_secs(1)));
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;

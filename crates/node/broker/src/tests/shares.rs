@@ -284,7 +284,7 @@ const RELEASE: i8 = 2;
 const RENEW: i8 = 4;
 
 #[test]
-fn records_are_given_once_until_a_member_lets_go_of_them() {
+fn acquired_records_are_redelivered_only_after_a_release_or_a_lost_lock() {
     let mut node = Served::new();
     node.write(&["a", "b", "c"]);
     node.write(&["d", "e"]);
@@ -321,7 +321,7 @@ fn records_are_given_once_until_a_member_lets_go_of_them() {
 }
 
 #[test]
-fn who_waits_hears_of_records_that_come_or_come_back() {
+fn a_waiting_share_fetch_wakes_on_new_records_and_expired_locks() {
     let node = Served::new();
     node.write(&["a"]);
     assert_eq!(node.fetch(node.next("m", 0, &[]), 1).1, [(0, 0, 1)]);
@@ -345,7 +345,7 @@ fn who_waits_hears_of_records_that_come_or_come_back() {
 }
 
 #[test]
-fn requests_that_make_no_sense_change_nothing() {
+fn invalid_share_requests_are_rejected_and_change_no_state() {
     let node = Served::new();
     node.write(&["a", "b"]);
     let refused = |request, code| assert_eq!(node.fetch(request, 1), (code, vec![]));

@@ -88,7 +88,7 @@ fn run_seeds(scenario: Scenario, seeds: std::ops::Range<u64>) -> (Vec<Report>, V
 }
 
 #[test]
-fn five_nodes_keep_their_promises_over_faults() {
+fn five_nodes_keep_their_invariants_under_faults() {
     check_seeds(run::run, variable("KELD_SIM_SEEDS").unwrap_or(SEEDS));
 }
 
@@ -120,7 +120,7 @@ fn check_seeds(scenario: Scenario, count: u64) {
 }
 
 #[test]
-fn a_seed_says_everything() {
+fn a_simulation_seed_is_deterministic() {
     let base = variable("KELD_SIM_BASE").unwrap_or(BASE);
     // One of them has a mirror.
     for seed in [base, base + 5] {

@@ -13,7 +13,7 @@ use std::time::Duration;
 const LATENCY: Duration = Duration::from_secs(2);
 
 #[test]
-fn cold_reads_and_look_ups_hold_up_nobody() {
+fn cold_reads_and_lookups_do_not_block_other_clients() {
     let disk = SimDisk::new();
     format(&disk, &["/data"]);
     let mut made = None;

@@ -12,7 +12,7 @@ pub(super) async fn slowest(env: &Env, api: &str) -> Vec<Value> {
 }
 
 #[test]
-fn who_waits_for_records_or_a_quota_is_told_of_as_such() {
+fn a_long_poll_is_not_reported_as_slow_and_throttling_is_reported_as_quota_time() {
     let world = World::new(&[]);
     world.create("t", 1, &[]);
     world.talk(|env| async move {

@@ -171,7 +171,7 @@ impl Tiered {
 }
 
 #[test]
-fn a_consumer_reads_across_the_tiers_and_a_second_one_needs_no_request() {
+fn a_consumer_reads_across_both_tiers_and_a_reread_is_served_from_the_cache() {
     let tiered = Tiered::filled(&[]);
     let before = tiered.store().requests.get;
     tiered.consume(0..130);
@@ -273,7 +273,7 @@ fn the_size_limit_of_a_fetch_covers_remote_records() {
 }
 
 #[test]
-fn trouble_with_the_store_is_a_retriable_error() {
+fn an_object_store_outage_returns_a_retriable_error() {
     let tiered = Tiered::filled(&[]);
     for outage in [Outage::Down, Outage::Denied] {
         tiered.set_outage(Some(outage));
@@ -292,7 +292,7 @@ fn trouble_with_the_store_is_a_retriable_error() {
 }
 
 #[test]
-fn a_missing_or_damaged_object_is_named_and_leaves_no_gap() {
+fn a_missing_or_damaged_object_is_reported_and_its_records_are_not_skipped() {
     for damage in [None, Some(100), Some(7)] {
         let tiered = Tiered::filled(&[]);
         let mut objects = tiered.bucket.objects().into_iter();
@@ -320,7 +320,7 @@ fn a_missing_or_damaged_object_is_named_and_leaves_no_gap() {
 }
 
 #[test]
-fn an_object_that_was_cut_short_is_damaged() {
+fn a_truncated_object_is_reported_as_damaged() {
     let tiered = Tiered::filled(&[]);
     let (key, bytes) =
         tiered.bucket.objects().into_iter().find(|(key, _)| key.ends_with(".log")).unwrap();

@@ -4,7 +4,7 @@ use super::support::{Client, World};
 use keld_wire::messages as wire;
 
 #[test]
-fn a_topic_that_one_may_not_describe_looks_like_one_that_does_not_exist() {
+fn without_describe_access_existing_and_missing_topics_get_the_same_response() {
     let world = World::new(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("auto.create.topics.enable", "false"),

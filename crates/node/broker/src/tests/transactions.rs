@@ -282,7 +282,7 @@ fn values(values: &[&str], last_stable: i64) -> Seen {
 }
 
 #[test]
-fn consumers_of_committed_records_see_a_transaction_whole_or_not_at_all() {
+fn read_committed_consumers_see_a_transaction_atomically() {
     let node = Served::new();
     let mut producer = node.producer("p", 60_000);
     assert_eq!(node.write(&producer, 0, "one", JOINING), ErrorCode::NONE);
@@ -308,7 +308,7 @@ fn consumers_of_committed_records_see_a_transaction_whole_or_not_at_all() {
 }
 
 #[test]
-fn partitions_of_older_producers_are_announced_first() {
+fn older_producers_must_send_add_partitions_to_txn_before_producing() {
     let node = Served::new();
     let producer = node.producer("p", 60_000);
     assert_eq!(node.write(&producer, 0, "one", 10), ErrorCode::INVALID_TXN_STATE);
@@ -331,7 +331,7 @@ fn partitions_of_older_producers_are_announced_first() {
 }
 
 #[test]
-fn the_next_producer_of_a_name_fences_the_one_before() {
+fn a_new_producer_with_the_same_transactional_id_fences_the_old_one() {
     let node = Served::new();
     let old = node.producer("p", 60_000);
     assert_eq!(node.write(&old, 0, "old", JOINING), ErrorCode::NONE);
@@ -360,7 +360,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
 }
 
 #[test]
-fn offsets_count_when_their_transaction_is_committed() {
+fn transactional_offsets_become_visible_only_on_commit() {
     let node = Served::new();
     let mut producer = node.producer("p", 60_000);
     let commit = |producer: &Producer, offset, version| {
@@ -427,7 +427,7 @@ fn a_transaction_outlives_a_restart_of_its_coordinator() {
 }
 
 #[test]
-fn tools_see_what_transactions_are_doing() {
+fn list_and_describe_apis_report_transaction_and_producer_state() {
     let node = Served::new();
     let producer = node.producer("open", 60_000);
     node.producer("idle", 60_000);

@@ -80,7 +80,7 @@ fn the_same_incarnation_keeps_its_epoch() {
 }
 
 #[test]
-fn a_registration_that_cannot_be_is_refused() {
+fn an_invalid_registration_is_refused() {
     let mut cluster = with_topic(true);
     let mut check = |change: &dyn Fn(&mut keld_wire::messages::BrokerRegistrationRequest), code| {
         let mut request = cluster.registration(-1);
@@ -108,7 +108,7 @@ fn a_registration_that_cannot_be_is_refused() {
 }
 
 #[test]
-fn fencing_and_shutdown_take_leadership_and_old_epochs_take_nothing() {
+fn fencing_and_shutdown_remove_leadership_and_reject_stale_broker_epochs() {
     for command in [Command::FenceBroker, Command::BeginControlledShutdown] {
         let mut cluster = with_topic(true);
         let broker = current(&cluster);
@@ -134,7 +134,7 @@ fn an_unregistered_broker_is_gone() {
 }
 
 #[test]
-fn a_failed_directory_takes_its_replicas_out() {
+fn a_failed_directory_takes_its_replicas_offline() {
     let mut cluster = with_topic(true);
     let broker = current(&cluster);
     let offline = vec![DirectoryId::new(DIRECTORY)];

@@ -109,7 +109,7 @@ fn set_delete_append_and_subtract_change_a_topic() {
 }
 
 #[test]
-fn what_is_wrong_with_a_change_is_said_in_kafkas_words() {
+fn invalid_config_changes_get_kafkas_error_codes_and_messages() {
     let mut cluster = with_topic(true);
     let cases: Vec<(i8, &str, Vec<Change<'_>>, ErrorCode, &str)> = vec![
         (
@@ -196,7 +196,7 @@ fn what_is_wrong_with_a_change_is_said_in_kafkas_words() {
 }
 
 #[test]
-fn brokers_defaults_and_groups_take_options() {
+fn broker_default_and_group_configs_can_be_altered() {
     let mut cluster = with_topic(true);
     let (code, message, _) = alter(&mut cluster, 4, "", &[("log.retention.ms", 0, Some("100000"))]);
     assert_eq!((code, message.as_str()), (ErrorCode::NONE, ""));
@@ -212,7 +212,7 @@ fn brokers_defaults_and_groups_take_options() {
 }
 
 #[test]
-fn a_changed_floor_voids_eligible_replicas() {
+fn changing_min_insync_replicas_clears_the_elr() {
     let mut cluster = with_topic(true);
     let (_, _, records) = alter(&mut cluster, 2, "t", &[("min.insync.replicas", 0, Some("2"))]);
     let last = &records.last().unwrap().record;
@@ -223,7 +223,7 @@ fn a_changed_floor_voids_eligible_replicas() {
 }
 
 #[test]
-fn the_legacy_change_replaces_everything() {
+fn legacy_alter_configs_replaces_all_overrides() {
     let mut cluster = with_topic(true);
     alter(&mut cluster, 2, "t", &[("retention.ms", 0, Some("5")), ("segment.ms", 0, Some("6"))]);
     let legacy = |value: Option<&str>, validate_only| {

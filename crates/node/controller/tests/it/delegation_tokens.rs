@@ -32,7 +32,7 @@ fn change(cluster: &mut Cluster, command: TokenCommand) -> Result<Box<Token>, Er
 }
 
 #[test]
-fn a_token_is_renewed_until_its_life_is_over_and_by_nobody_else() {
+fn only_the_owner_or_a_renewer_can_renew_a_token_and_only_before_it_expires() {
     let mut cluster = Cluster::empty(false, &OPTIONS);
     let token = create(&mut cluster, -1).expect("a token");
     let record = &token.record;
@@ -64,7 +64,7 @@ fn a_token_is_renewed_until_its_life_is_over_and_by_nobody_else() {
 }
 
 #[test]
-fn tokens_end_when_they_are_told_to_or_their_time_is_over() {
+fn tokens_are_removed_on_request_or_at_their_expiry_time() {
     let mut cluster = Cluster::empty(false, &OPTIONS);
     let [first, second] = [0; 2].map(|_| create(&mut cluster, -1).expect("a token"));
     let expire = |token: &Token, period_ms| {
@@ -84,7 +84,7 @@ fn tokens_end_when_they_are_told_to_or_their_time_is_over() {
 }
 
 #[test]
-fn without_a_key_there_are_no_tokens() {
+fn delegation_tokens_are_disabled_without_a_secret_key() {
     let mut cluster = Cluster::empty(false, &[]);
     let refused = create(&mut cluster, -1).map(|_| ());
     assert_eq!(refused, Err(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));

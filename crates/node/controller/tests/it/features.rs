@@ -31,7 +31,7 @@ const PREFIX: &str =
     "The update failed for all features since the following feature had an error: ";
 
 #[test]
-fn features_go_up_and_down_by_kafkas_rules() {
+fn feature_upgrades_and_downgrades_follow_kafkas_rules() {
     let mut cluster = Cluster::ready(false, &[]);
     let ok = (ErrorCode::NONE, String::new());
     assert_eq!(update(&mut cluster, "transaction.version", 2, 1), ok);
@@ -83,7 +83,7 @@ fn features_go_up_and_down_by_kafkas_rules() {
 }
 
 #[test]
-fn elr_brings_a_floor_for_the_whole_cluster() {
+fn enabling_elr_sets_a_cluster_wide_min_insync_replicas() {
     let mut cluster = Cluster::ready(false, &[]);
     assert!(cluster.image.config(&ConfigResource::broker_default()).is_none());
     update(&mut cluster, "eligible.leader.replicas.version", 1, 1);
@@ -93,7 +93,7 @@ fn elr_brings_a_floor_for_the_whole_cluster() {
 }
 
 #[test]
-fn an_empty_log_begins_with_its_bootstrap_in_one_transaction() {
+fn activation_bootstraps_only_an_empty_log_and_aborts_an_open_transaction() {
     let mut cluster = Cluster::empty(true, &[]);
     assert_eq!(cluster.image.features.level("metadata.version"), 30);
     let again = Command::Activate { bootstrap: bootstrap(true), in_transaction: false };

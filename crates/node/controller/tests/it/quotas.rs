@@ -68,7 +68,7 @@ fn quotas_are_set_changed_and_removed() {
 }
 
 #[test]
-fn credentials_are_kept_without_the_password() {
+fn scram_credentials_are_validated_stored_and_deleted() {
     let mut cluster = Cluster::empty(false, &[]);
     let upsert = |name: &str, mechanism, iterations| ScramCredentialUpsertion {
         name: name.into(),

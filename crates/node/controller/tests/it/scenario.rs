@@ -12,7 +12,7 @@ use keld_scenario::{ParsedCommand, Script, check};
 use std::path::Path;
 
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_files_produce_their_expected_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     check(&folder, 40, || Controllers(World::new(&ParsedCommand::parse("cluster"))));
 }

@@ -56,7 +56,7 @@ fn refused(cluster: &mut Cluster, topic: CreatableTopic) -> (ErrorCode, String) 
 }
 
 #[test]
-fn a_topic_gets_its_id_configs_and_partitions_in_kafkas_order() {
+fn create_topics_writes_topic_config_and_partition_records_in_kafkas_order() {
     let mut cluster = Cluster::ready(true, &[("num.partitions", "3")]);
     let mut wanted = topic("orders");
     wanted.configs = vec![config("retention.ms", Some("5"))];
@@ -78,7 +78,7 @@ fn a_topic_gets_its_id_configs_and_partitions_in_kafkas_order() {
 }
 
 #[test]
-fn validate_only_answers_and_writes_nothing() {
+fn validate_only_succeeds_and_writes_no_records() {
     let mut cluster = Cluster::ready(true, &[]);
     let request =
         CreateTopicsRequest { topics: vec![topic("x")], validate_only: true, ..Default::default() };
@@ -88,7 +88,7 @@ fn validate_only_answers_and_writes_nothing() {
 }
 
 #[test]
-fn what_is_wrong_with_a_new_topic_is_said_in_kafkas_words() {
+fn invalid_new_topics_get_kafkas_error_codes_and_messages() {
     let mut cluster = Cluster::ready(true, &[]);
     cluster.decide(create(vec![topic("a.b")]));
     let case = |change: &dyn Fn(&mut CreatableTopic)| {
@@ -187,7 +187,7 @@ fn duplicates_are_refused_once_and_the_others_created() {
 }
 
 #[test]
-fn too_many_partitions_and_no_broker_refuse_all() {
+fn creation_fails_with_too_many_partitions_or_without_brokers() {
     let mut cluster = Cluster::ready(true, &[]);
     let many = CreatableTopic { num_partitions: 10_001, ..topic("x") };
     let decision = cluster.decide(create(vec![many]));
@@ -270,7 +270,7 @@ fn deletion_can_be_switched_off() {
 }
 
 #[test]
-fn partitions_are_added_and_never_taken() {
+fn the_partition_count_can_only_increase() {
     let mut cluster = Cluster::ready(true, &[]);
     cluster.decide(create(vec![CreatableTopic { num_partitions: 2, ..topic("a") }]));
     let mut grow = |count: i32, brokers: Option<Vec<Vec<i32>>>| {

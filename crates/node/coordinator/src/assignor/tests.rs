@@ -44,7 +44,7 @@ fn moved(before: &[Assignment], after: &[Assignment]) -> usize {
 }
 
 #[test]
-fn uniform_moves_no_more_than_it_must() {
+fn uniform_moves_the_fewest_partitions_when_a_member_joins() {
     let sizes = sizes(&[4, 4]);
     let both = vec![0, 1];
     let none = vec![Assignment::new(); 2];
@@ -59,7 +59,7 @@ fn uniform_moves_no_more_than_it_must() {
 }
 
 #[test]
-fn ranges_of_equal_topics_are_equal() {
+fn range_co_partitions_topics_with_equal_partition_counts() {
     let none = vec![Assignment::new(); 3];
     let all = vec![vec![0, 1]; 3];
     let assigned = Assignor::Range.assign(&readers(&all, &none), &sizes(&[7, 7]));
@@ -73,7 +73,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn each_partition_has_one_reader_of_its_topic(
+    fn each_partition_is_assigned_to_exactly_one_subscriber(
         topics in proptest::collection::vec(0..9_i32, 1..6),
         members in proptest::collection::vec(proptest::collection::btree_set(0..6_u64, 0..6), 1..8),
         members_then in proptest::collection::vec(proptest::collection::btree_set(0..6_u64, 0..6), 1..8),
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn uniform_is_even_for_readers_of_the_same(
+    fn uniform_is_balanced_for_identical_subscriptions(
         topics in proptest::collection::vec(0..9_i32, 1..6),
         first in 1..7_usize,
         then in 1..7_usize,

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_names_match() {
+    fn a_regex_must_match_the_whole_topic_name() {
         let cases: [(&str, &[&str], &[&str]); 5] = [
             ("orders-.*", &["orders-", "orders-eu"], &["orders", "old-orders-eu"]),
             (r"\w+", &["a_1"], &["a-1"]),
@@ -166,7 +166,7 @@ mod tests {
     /// Tests that a subscription regex is abandoned if it is too expensive to match. The test's
     /// regex needs a new DFA state for nearly every character of a topic name.
     #[test]
-    fn what_would_take_minutes_is_given_up() {
+    fn a_regex_that_is_too_expensive_to_match_is_abandoned() {
         let mut expression = compile("(?:.*a.{200}|b)+").expect("it compiles");
         let mut seed: u32 = 1;
         let mut name = || -> String {

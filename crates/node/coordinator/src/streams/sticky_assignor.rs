@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_on_other_processes_than_their_tasks() {
+    fn standby_tasks_run_on_other_processes_than_their_active_tasks() {
         let one_process = rounds(&["a", "a"], &[2], 1);
         assert!(one_process.iter().all(|(_, copies)| copies.is_empty()), "{one_process:?}");
         let two = rounds(&["a", "b"], &[2], 1);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_takes_over() {
+    fn a_surviving_member_keeps_its_active_tasks_when_another_is_replaced() {
         let before = rounds(&["a", "b"], &[2], 1);
         let survivor = Tasks {
             active: before[1].0.iter().map(|it| task(*it)).collect(),

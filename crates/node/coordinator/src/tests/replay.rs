@@ -409,7 +409,7 @@ proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(600))]
 
     #[test]
-    fn live_state_is_the_replayed_log_however_compacted(
+    fn replaying_the_log_reproduces_the_live_state_after_any_compaction(
         events in proptest::collection::vec(event(), 1..120),
         cut in 0..100_usize,
         tombstones in any::<bool>(),
@@ -431,7 +431,7 @@ proptest! {
     }
 
     #[test]
-    fn every_request_is_answered_once(
+    fn every_request_gets_exactly_one_response(
         events in proptest::collection::vec(event(), 1..120),
     ) {
         let mut history = History::new();

@@ -205,7 +205,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn islands_hold_what_stays_and_their_pieces_hold_the_islands(
+        fn selected_ranges_cover_retained_records_and_wanted_pieces_cover_the_ranges(
             records in proptest::collection::vec((1usize..300, 1i32..4, any::<bool>()), 1..60),
             sparse: bool,
             piece_bytes in 1usize..500,
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_of_one_piece_or_of_offsets_that_fall_has_no_outline() {
+    fn a_batch_with_one_piece_or_invalid_offsets_has_no_block_index() {
         let mut block_indexes = BlockIndexes::new(1 << 20);
         block_indexes.begin(&[100]);
         block_indexes.record(0..100, 0);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_kept_than_the_bound() {
+    fn block_indexes_stay_within_their_memory_limit() {
         let mut block_indexes = BlockIndexes::new(1000);
         let at = |n: i64| BatchHeader { base_offset: Offset::new(n), ..header(9) };
         for n in 0..100 {

@@ -126,7 +126,7 @@ mod tests {
     /// Checks the hash against the first test vectors of the reference implementation of 128-bit
     /// SipHash-2-4.
     #[test]
-    fn agrees_with_the_reference() {
+    fn siphash_matches_the_reference_test_vectors() {
         let secret: Secret = std::array::from_fn(|index| index as u8);
         let key: Vec<u8> = (0..8).collect();
         let expected: [(usize, [u8; 16]); 3] = [
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn short_keys_are_kept_whole_and_long_ones_are_told_apart() {
+    fn short_keys_are_stored_inline_and_long_keys_hash_to_distinct_ids() {
         let secret = [1; 16];
         let text: Vec<u8> = (0..40).collect();
         let zeros = [0; 40];
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn places_follow_the_secret() {
+    fn slot_hashes_depend_on_the_secret_and_are_well_spread() {
         let (one, two) = ([1; 16], [2; 16]);
         for key in [&b"key"[..], b"a key of more than fifteen bytes"] {
             let of = |secret| slot_hash(secret, id_of(secret, key));

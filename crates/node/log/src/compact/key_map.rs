@@ -245,7 +245,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn holds_what_a_simple_map_holds(keys in proptest::collection::vec(0u16..500, 0..2000)) {
+        fn matches_a_btree_map_model(keys in proptest::collection::vec(0u16..500, 0..2000)) {
             let mut map = KeyMap::new(1 << 20, 0.9, [7; 16]);
             let mut model = BTreeMap::new();
             for (offset, key) in keys.iter().enumerate() {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn is_full_within_its_bound_and_still_takes_known_keys() {
+    fn a_full_map_stays_within_its_memory_limit_and_still_updates_known_keys() {
         for bytes in [48, 24 * 100, 24 * 5000, 1 << 20, 3 << 20] {
             let mut map = KeyMap::new(bytes, 0.9, [3; 16]);
             let mut offset = 0i64;

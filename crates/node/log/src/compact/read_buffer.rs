@@ -93,7 +93,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn gives_every_part_of_a_file() {
+    fn returns_the_correct_bytes_for_any_range_of_a_file() {
         let content: Vec<u8> = (0..10_000u32).map(|n| (n % 251) as u8).collect();
         let file = SimDisk::new().open(Path::new("/x"), OpenMode::CreateNew).unwrap();
         file.write_all_at(&mut [io::IoSlice::new(&content)], 0).unwrap();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_little_of_what_is_passed_by() {
+    fn read_ahead_shrinks_after_skipping_forward() {
         let content: Vec<u8> = (0..2_000_000u32).map(|n| (n % 251) as u8).collect();
         let file = SimDisk::new().open(Path::new("/x"), OpenMode::CreateNew).unwrap();
         file.write_all_at(&mut [io::IoSlice::new(&content)], 0).unwrap();

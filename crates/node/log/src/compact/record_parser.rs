@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sees_what_was_built(
+        fn parses_the_records_that_the_batch_builder_wrote(
             records in proptest::collection::vec(any::<Plain>(), 1..20),
             horizon: i64,
         ) {

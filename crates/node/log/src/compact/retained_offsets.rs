@@ -95,7 +95,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn counts_as_one_by_one(
+        fn range_summaries_match_a_naive_count(
             first in 0i64..200,
             offsets in proptest::collection::btree_set(0i64..400, 0..100),
             from in 0i64..300,
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn are_left_out_where_they_do_not_fit() {
+    fn retained_offsets_are_not_built_above_the_memory_limit() {
         let map = KeyMap::new(1 << 16, 0.9, [1; 16]);
         let of = |bytes| RetainedOffsets::of(&map, Offset::ZERO, Offset::new(6400), bytes);
         assert!(of(1600).is_some());

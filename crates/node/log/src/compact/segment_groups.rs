@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_joined_up_to_a_segments_size() {
+    fn adjacent_segments_are_grouped_up_to_the_segment_and_index_size_limits() {
         let segments = [sizes(0, 40), sizes(10, 60), sizes(20, 1), sizes(30, 99), sizes(40, 0)];
         assert_eq!(grouped(&segments, 100, 1000), [0..2, 2..5]);
         assert_eq!(grouped(&segments, 1, 1000), [0..1, 1..2, 2..3, 3..4, 4..5]);
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_too_far_apart_are_not_joined_unless_there_is_nothing_there() {
+    fn segments_beyond_the_relative_offset_range_are_grouped_only_if_empty() {
         let far = i64::from(i32::MAX);
         let segments = [sizes(0, 10), sizes(10, 10), sizes(far, 10)];
         let end = Offset::new(far + 1);

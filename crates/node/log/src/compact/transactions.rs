@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn aborted_batches_go_and_their_marker_stays_while_they_were_met() {
+    fn aborted_batches_are_removed_and_a_marker_is_kept_if_its_batches_were_seen() {
         let txn = aborted(1, 2, 9);
         let mut state = Transactions::new(vec![txn]);
         assert!(!state.on_batch(&header(0, 1, 1, true)), "before the transaction");
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_of_nothing_is_dispensable() {
+    fn a_marker_without_batches_is_discardable() {
         let mut state = Transactions::new(vec![aborted(1, 2, 9)]);
         let verdict = state.on_control(&header(9, 9, 1, true), Some(ControlRecordType::Abort));
         assert_eq!(verdict, MarkerVerdict { is_discardable: true, aborted: None });
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_entry_without_its_marker_takes_nothing_of_later_transactions() {
+    fn an_aborted_index_entry_without_its_marker_does_not_affect_later_transactions() {
         let mut state = Transactions::new(vec![aborted(1, 2, 9), aborted(1, 30, 39)]);
         assert!(state.on_batch(&header(2, 3, 1, true)));
         assert!(!state.on_batch(&header(12, 13, 1, true)), "behind the lost marker");

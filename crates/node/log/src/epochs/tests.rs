@@ -23,7 +23,7 @@ fn end(cache: &LeaderEpochCache, asked: i32, log_end: i64) -> Option<(i32, i64)>
 }
 
 #[test]
-fn end_offsets_are_kafkas() {
+fn epoch_end_offsets_match_kafka() {
     let cache = cache(&[(2, 10), (4, 20), (7, 20), (8, 35)]);
     assert_eq!(cache.entries().len(), 3, "an epoch without records gives way");
     assert_eq!(end(&cache, -1, 50), None);
@@ -46,7 +46,7 @@ fn truncating_from_the_start_keeps_the_epoch_that_contains_it() {
 }
 
 #[test]
-fn a_new_leader_takes_the_place_of_one_that_wrote_nothing() {
+fn a_new_epoch_replaces_an_epoch_without_records() {
     let mut cache = cache(&[(1, 0), (5, 10)]);
     assert!(cache.assign(epoch(6), offset(10)));
     assert_eq!(cache.entries(), &[(epoch(1), offset(0)), (epoch(6), offset(10))]);
@@ -73,7 +73,7 @@ fn operations() -> impl Strategy<Value = Vec<Operation>> {
 
 proptest! {
     #[test]
-    fn agrees_with_the_epoch_of_every_record(operations in operations()) {
+    fn matches_a_model_that_stores_the_epoch_of_every_record(operations in operations()) {
         let mut cache = LeaderEpochCache::default();
         // The naive model: one epoch a record.
         let (mut start, mut records) = (0usize, Vec::<i32>::new());

@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_that_is_not_whole_is_refused(
+    fn a_truncated_or_corrupt_snapshot_is_refused(
         cut in 0usize..56,
         flip in 0usize..56,
         bit in 0u8..8,

@@ -54,14 +54,14 @@ fn manifest() -> Manifest {
 }
 
 #[test]
-fn a_manifest_reads_back() {
+fn a_manifest_round_trips() {
     let manifest = manifest();
     assert_eq!(decode(&encode(&manifest)), Some(manifest));
     assert_eq!(decode(&encode(&Manifest::new())), Some(Manifest::new()));
 }
 
 #[test]
-fn the_bytes_are_as_written_down() {
+fn the_encoding_matches_the_documented_layout() {
     let bytes = encode(&manifest());
     assert_eq!(&bytes[..8], b"KELDMAN1");
     assert_eq!(&bytes[12..16], [0, 0, 0, 2]);
@@ -71,7 +71,7 @@ fn the_bytes_are_as_written_down() {
 }
 
 #[test]
-fn every_flipped_byte_and_every_cut_is_refused_and_changes_the_seal() {
+fn any_flipped_byte_or_truncation_is_refused_and_changes_the_fingerprint() {
     let bytes = encode(&manifest());
     for at in 0..bytes.len() {
         let mut bad = bytes.clone();

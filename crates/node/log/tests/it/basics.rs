@@ -11,7 +11,7 @@ fn small() -> LogConfig {
 }
 
 #[test]
-fn what_was_appended_is_read() {
+fn appended_records_are_read_back() {
     let (_disk, _directory, mut log) = fresh(&LogConfig::default());
     let info = append(&mut log, &[b"a", b"b"]);
     assert_eq!((info.first_offset, info.last_offset), (offset(0), offset(1)));
@@ -57,7 +57,7 @@ fn segments_roll_and_everything_is_found_after_clean_and_unclean_stops() {
 }
 
 #[test]
-fn a_duplicate_is_answered_with_the_original() {
+fn a_duplicate_batch_returns_the_original_offset_and_timestamp() {
     let (_disk, _directory, mut log) = fresh(&LogConfig::default());
     let producer = |sequence| Some(Producer { id: 7, epoch: 0, sequence });
     for n in 0..6 {
@@ -88,7 +88,7 @@ fn reads_outside_the_log_are_refused() {
 }
 
 #[test]
-fn an_idle_partition_lets_go_of_its_file_once_all_is_durable() {
+fn an_idle_partition_closes_its_file_only_after_a_flush() {
     let (disk, _directory, mut log) = fresh(&LogConfig::default());
     append(&mut log, &[b"a"]);
     disk.inject(DiskFault {

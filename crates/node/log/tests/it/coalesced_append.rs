@@ -79,7 +79,7 @@ fn one_refused_batch_does_not_hurt_the_others() {
 }
 
 #[test]
-fn what_fits_is_one_write() {
+fn batches_that_fit_in_the_segment_are_appended_in_one_write() {
     let (disk, _directory, mut log) = fresh(&LogConfig::default());
     append(&mut log, &[b"first"]);
     let group: Vec<_> = (0..20).map(|n| batch(&[b"x", b"y"], NOW + n, None)).collect();
@@ -92,7 +92,7 @@ fn what_fits_is_one_write() {
 
 proptest! {
     #[test]
-    fn together_is_as_one_after_the_other(
+    fn a_coalesced_append_is_equivalent_to_sequential_appends(
         groups in prop::collection::vec(
             prop::collection::vec((0i64..4, 0i32..6, 1usize..60), 1..8), 1..12),
         is_small: bool,

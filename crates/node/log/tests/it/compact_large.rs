@@ -75,7 +75,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_stays_of_large_batches_is_the_newest_of_each_key(
+    fn compacting_large_batches_keeps_the_newest_record_of_each_key(
         batches in prop::collection::vec(
             (
                 prop::collection::vec(
@@ -103,7 +103,7 @@ proptest! {
 }
 
 #[test]
-fn only_the_pieces_with_records_that_stay_are_decompressed_again() {
+fn only_blocks_with_retained_records_are_decompressed_again() {
     let (_disk, _directory, mut log) = fresh(&config());
     let mut newest = BTreeMap::new();
     let all: Vec<(u16, i32)> = (0..500).map(|key| (key, 1_000)).collect();

@@ -510,7 +510,7 @@ fn at(offset: i64, key: &str, value: &str) -> (i64, String, Option<String>) {
 }
 
 #[test]
-fn the_newest_record_of_each_key_stays_where_it_was() {
+fn the_newest_record_of_each_key_keeps_its_offset() {
     for codec in Compression::ALL {
         let (_, _, mut log) = fresh(&compact_config());
         put(&mut log, &[("a", Some("1")), ("b", Some("1"))], codec);
@@ -532,7 +532,7 @@ fn the_newest_record_of_each_key_stays_where_it_was() {
 }
 
 #[test]
-fn a_tombstone_goes_when_its_horizon_has_passed() {
+fn a_tombstone_is_removed_at_its_delete_horizon() {
     let (_, _, mut log) = fresh(&compact_config());
     put(&mut log, &[("a", Some("1")), ("b", Some("1"))], Compression::Lz4);
     put(&mut log, &[("a", None)], Compression::Lz4);
@@ -554,7 +554,7 @@ fn a_tombstone_goes_when_its_horizon_has_passed() {
 }
 
 #[test]
-fn what_is_young_undecided_active_or_not_durable_is_left_alone() {
+fn recent_uncommitted_active_or_unflushed_segments_are_not_cleanable() {
     let config = LogConfig { min_compaction_lag_ms: 100, ..compact_config() };
     let (_, _, mut log) = fresh(&config);
     put(&mut log, &[("a", Some("1"))], Compression::None);
@@ -580,7 +580,7 @@ fn what_is_young_undecided_active_or_not_durable_is_left_alone() {
 }
 
 #[test]
-fn the_oldest_dirty_segment_demands_compaction_after_the_longest_lag() {
+fn compaction_is_due_once_the_oldest_dirty_segment_exceeds_max_compaction_lag() {
     let config = LogConfig { max_compaction_lag_ms: 500, ..compact_config() };
     let (_, _, mut log) = fresh(&config);
     for value in ["1", "2"] {
@@ -596,7 +596,7 @@ fn the_oldest_dirty_segment_demands_compaction_after_the_longest_lag() {
 }
 
 #[test]
-fn segments_become_one_and_the_next_round_begins_where_this_ended() {
+fn compaction_merges_segments_and_checkpoints_the_first_dirty_offset() {
     let (disk, directory, mut log) = fresh(&compact_config());
     for round in 0..20 {
         let value = format!("{round}").repeat(50);
@@ -624,7 +624,7 @@ fn segments_become_one_and_the_next_round_begins_where_this_ended() {
 }
 
 #[test]
-fn a_compaction_ends_when_the_log_is_cut_closed_or_dropped() {
+fn truncation_retention_or_a_cleanup_policy_change_aborts_a_compaction() {
     let cases: [fn(&mut PartitionLog); 4] = [
         |log| {
             log.truncate_to(offset(3), NOW).unwrap();
@@ -698,7 +698,7 @@ fn a_compaction_ends_when_the_log_is_cut_closed_or_dropped() {
 }
 
 #[test]
-fn a_batch_with_a_wrong_checksum_is_not_written_anew() {
+fn a_checksum_mismatch_fails_compaction_and_leaves_the_log_unchanged() {
     let (disk, _directory, mut log) = fresh(&compact_config());
     put(&mut log, &[("a", Some("1")), ("b", Some("1"))], Compression::None);
     put(&mut log, &[("a", Some("2"))], Compression::None);

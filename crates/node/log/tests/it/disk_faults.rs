@@ -91,7 +91,7 @@ fn a_failed_write_takes_the_directory_offline_for_good() {
 }
 
 #[test]
-fn a_failed_sync_takes_the_directory_offline_and_proves_nothing() {
+fn a_failed_sync_takes_the_directory_offline_and_makes_nothing_durable() {
     let (disk, directory, mut log) = fresh(&config());
     append(&mut log, &[b"a"]);
     fail(&disk, DiskOperation::Sync, ".log", ErrorKind::Other);
@@ -102,7 +102,7 @@ fn a_failed_sync_takes_the_directory_offline_and_proves_nothing() {
 }
 
 #[test]
-fn a_full_disk_at_a_sync_is_as_final_as_any_failed_sync() {
+fn a_full_disk_during_a_sync_takes_the_directory_offline() {
     let (disk, directory, mut log) = fresh(&config());
     append(&mut log, &[b"a"]);
     fail(&disk, DiskOperation::Sync, ".log", ErrorKind::StorageFull);
@@ -111,7 +111,7 @@ fn a_full_disk_at_a_sync_is_as_final_as_any_failed_sync() {
 }
 
 #[test]
-fn a_full_disk_refuses_the_append_and_nothing_else() {
+fn a_full_disk_fails_the_append_but_the_log_stays_online() {
     let (disk, directory, mut log) = fresh(&config());
     append(&mut log, &[b"a"]);
     let used = disk.space(Path::new(DIR)).unwrap();
@@ -128,7 +128,7 @@ fn a_full_disk_refuses_the_append_and_nothing_else() {
 }
 
 #[test]
-fn a_write_that_fails_half_way_for_space_leaves_no_half_batch() {
+fn a_write_that_runs_out_of_space_leaves_no_partial_batch() {
     let (disk, _directory, mut log) = fresh(&config());
     append(&mut log, &[b"a"]);
     let before = disk.content(&file("00000000000000000000.log")).unwrap();
@@ -141,7 +141,7 @@ fn a_write_that_fails_half_way_for_space_leaves_no_half_batch() {
 }
 
 #[test]
-fn a_read_error_is_told_and_takes_the_directory_offline() {
+fn a_read_error_is_returned_and_takes_the_directory_offline() {
     let (disk, _) = filled(true);
     let (directory, mut log) = reopen(&disk);
     fail(&disk, DiskOperation::Read, "00000000000000000000.log", ErrorKind::Other);
@@ -152,7 +152,7 @@ fn a_read_error_is_told_and_takes_the_directory_offline() {
 
 /// Durable data with a flipped bit is neither truncated nor served.
 #[test]
-fn a_flipped_bit_below_the_durable_point_is_damage_and_nothing_is_cut() {
+fn a_bit_flip_below_the_recovery_point_is_reported_as_damage_and_not_truncated() {
     let (pristine, values) = filled(false);
     let logs = files_ending(&pristine, ".log");
     let last = logs.last().unwrap();
@@ -206,7 +206,7 @@ fn batch_start(content: &[u8], position: usize) -> usize {
 }
 
 #[test]
-fn damage_is_remembered_over_a_clean_stop_and_healed_by_truncation() {
+fn damaged_ranges_survive_a_clean_shutdown_and_are_cleared_by_truncation() {
     let (disk, _) = filled(false);
     let logs = files_ending(&disk, ".log");
     disk.flip_bits(logs.last().unwrap(), 80, 0x01).unwrap();
@@ -231,7 +231,7 @@ fn damage_is_remembered_over_a_clean_stop_and_healed_by_truncation() {
 }
 
 #[test]
-fn a_log_file_that_lost_its_end_is_damaged_after_any_stop() {
+fn a_shortened_segment_is_reported_as_damage_after_a_clean_or_unclean_shutdown() {
     for is_clean in [true, false] {
         let (disk, values) = filled(is_clean);
         let logs = files_ending(&disk, ".log");
@@ -267,7 +267,7 @@ fn a_segment_file_that_vanished_is_damage() {
 
 /// Corrupt, empty or wrong indexes and metadata files do not change any read result.
 #[test]
-fn damaged_indexes_and_small_files_change_no_answer() {
+fn corrupt_indexes_snapshots_and_checkpoints_do_not_affect_reads_or_appends() {
     for is_clean in [true, false] {
         let (pristine, values) = filled(is_clean);
         let mut victims = files_ending(&pristine, "index");
@@ -308,7 +308,7 @@ fn damaged_indexes_and_small_files_change_no_answer() {
 }
 
 #[test]
-fn a_partition_metadata_that_lies_is_told() {
+fn a_mismatched_or_invalid_partition_metadata_file_is_rejected() {
     let (disk, _) = filled(true);
     overwrite(&disk, &file("partition.metadata"), b"version: 0\ntopic_id: AAAAAAAAAAcAAAAAAAAACQ");
     let directory = open_directory(&disk);
@@ -322,7 +322,7 @@ fn a_partition_metadata_that_lies_is_told() {
 }
 
 #[test]
-fn a_directory_is_held_by_one_and_must_be_formatted() {
+fn opening_a_locked_or_unformatted_log_directory_fails() {
     let (disk, directory, _log) = fresh(&config());
     let open = |disk: &SimDisk| {
         LogDirectory::open(Arc::new(disk.clone()), PathBuf::from(DIR)).unwrap_err()

@@ -51,7 +51,7 @@ fn flush_ms_is_kept_without_syncs_of_sealed_segments() {
 }
 
 #[test]
-fn records_leave_space_for_metadata_and_come_back_by_themselves() {
+fn appends_stop_at_the_free_space_reserve_and_resume_when_space_is_freed() {
     let reserve = 10_000;
     let topic = LogConfig { free_bytes_min: reserve, ..LogConfig::default() };
     let (disk, directory, mut log) = fresh(&topic);
@@ -92,7 +92,7 @@ fn records_leave_space_for_metadata_and_come_back_by_themselves() {
 }
 
 #[test]
-fn fast_growing_segments_take_space_ahead_and_give_it_back() {
+fn fast_growing_segments_stay_intact_whether_or_not_preallocation_fails() {
     let config = LogConfig { segment_bytes: 20 << 20, ..LogConfig::default() };
     let value = vec![b'x'; 900 << 10];
     // The append succeeds even if preallocation fails.

@@ -193,7 +193,7 @@ fn two_thousand_partitions_are_written_with_five_hundred_descriptors() {
 }
 
 #[test]
-fn a_file_closed_before_its_sync_is_made_durable_with_the_volume() {
+fn a_flush_is_durable_even_if_the_file_was_closed_before_it() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, 32);
     let directory = directory(&disk);
     let mut logs: Vec<_> = (0..64).map(|index| open_nth(&directory, index)).collect();
@@ -214,7 +214,7 @@ fn a_file_closed_before_its_sync_is_made_durable_with_the_volume() {
 }
 
 #[test]
-fn without_any_descriptor_an_append_is_refused_and_taken_later() {
+fn an_append_fails_while_descriptors_are_exhausted_and_succeeds_afterwards() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);
     let directory = directory(&disk);
     let mut log = open_nth(&directory, 0);
@@ -242,7 +242,7 @@ fn without_any_descriptor_an_append_is_refused_and_taken_later() {
 
 /// The metadata log must stay writable when the process is out of descriptors.
 #[test]
-fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
+fn a_log_with_a_pinned_active_file_is_writable_while_descriptors_are_exhausted() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);
     let directory = directory(&disk);
     let config = LogConfig { pin_active_file: true, ..LogConfig::default() };
@@ -267,7 +267,7 @@ fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
 /// Checks that an abort marker is not written if no file descriptor is left to open the segment's
 /// transaction index.
 #[test]
-fn an_aborted_transaction_is_refused_whole_without_a_descriptor() {
+fn appending_an_abort_marker_fails_atomically_while_descriptors_are_exhausted() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);
     let directory = directory(&disk);
     let mut log =

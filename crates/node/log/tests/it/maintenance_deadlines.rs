@@ -14,7 +14,7 @@ impl Rng {
 }
 
 #[test]
-fn the_oldest_segment_goes_at_the_time_that_was_said_and_not_before() {
+fn the_oldest_segment_is_deleted_exactly_at_next_deletion_ms() {
     let (mut said, mut never) = (0, 0);
     for seed in 0..200 {
         let config = LogConfig {
@@ -72,7 +72,7 @@ fn the_oldest_segment_goes_at_the_time_that_was_said_and_not_before() {
 }
 
 #[test]
-fn a_flush_by_time_and_the_removal_of_files_are_chores_from_their_times_on() {
+fn timed_flushes_and_file_removals_are_due_at_next_maintenance_ms() {
     let config = LogConfig { flush_ms: 5000, retention_ms: 10_000, ..LogConfig::default() };
     let (_disk, _directory, mut log) = fresh(&config);
     assert_eq!(log.next_maintenance_ms(), None);
@@ -92,7 +92,7 @@ fn a_flush_by_time_and_the_removal_of_files_are_chores_from_their_times_on() {
 }
 
 #[test]
-fn a_sealed_segment_asks_for_its_flush_at_once_unless_nothing_is_to_be_synced() {
+fn a_sealed_segment_is_due_for_a_flush_immediately_unless_flush_sealed_is_off() {
     for (flush_sealed, expected) in [(true, Some(i64::MIN)), (false, None)] {
         let config = LogConfig { segment_bytes: 200, flush_sealed, ..LogConfig::default() };
         let (_disk, _directory, mut log) = fresh(&config);
@@ -105,7 +105,7 @@ fn a_sealed_segment_asks_for_its_flush_at_once_unless_nothing_is_to_be_synced() 
 }
 
 #[test]
-fn the_first_producer_expires_when_it_was_said() {
+fn the_oldest_producer_expires_exactly_at_next_expiry_ms() {
     let config = LogConfig { producer_id_expiration_ms: 1000, ..LogConfig::default() };
     let (_disk, _directory, mut log) = fresh(&config);
     assert_eq!(log.next_expiry_ms(), None);

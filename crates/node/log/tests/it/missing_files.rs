@@ -106,7 +106,7 @@ fn forbid(disk: &SimDisk, operation: DiskOperation, path: &str) {
 }
 
 #[test]
-fn a_log_begins_at_what_is_left_of_it() {
+fn missing_oldest_segments_advance_the_log_start_offset() {
     for start in STARTS {
         let (disk, bases) = stopped(start);
         for base in &bases[..2] {
@@ -296,7 +296,7 @@ fn a_shortened_newest_segment_takes_writes_again_once_its_lost_tail_is_truncated
 }
 
 #[test]
-fn what_was_newest_is_not_given_out_again_before_it_is_given_up() {
+fn missing_newest_segments_block_appends_until_their_offsets_are_deleted() {
     for start in STARTS {
         for lost in [1, 2, usize::MAX] {
             let (disk, bases) = stopped(start);
@@ -334,7 +334,7 @@ fn what_was_newest_is_not_given_out_again_before_it_is_given_up() {
 }
 
 #[test]
-fn a_segment_of_another_user_is_named_and_the_others_are_read() {
+fn an_inaccessible_segment_is_reported_and_the_others_stay_readable() {
     for start in STARTS {
         let (disk, bases) = stopped(start);
         let (directory, mut log) = open(&disk);
@@ -356,7 +356,7 @@ fn a_segment_of_another_user_is_named_and_the_others_are_read() {
 }
 
 #[test]
-fn a_log_whose_newest_segment_is_of_another_user_is_offline_alone() {
+fn an_inaccessible_active_segment_fails_its_log_but_not_the_directory() {
     for start in [Start::Clean, Start::Unclean] {
         let (disk, bases) = stopped(start);
         let name = format!("{:020}.log", bases.last().unwrap());
@@ -398,7 +398,7 @@ fn files_beside_the_log_need_not_be_readable() {
 }
 
 #[test]
-fn a_directory_in_the_place_of_a_file_is_no_file() {
+fn a_directory_in_place_of_a_segment_or_index_counts_as_a_missing_file() {
     for start in STARTS {
         let (disk, bases) = stopped(start);
         for name in [segment(bases[0]), file(&format!("{:020}.index", bases[1]))] {
@@ -412,7 +412,7 @@ fn a_directory_in_the_place_of_a_file_is_no_file() {
 }
 
 #[test]
-fn a_directory_that_is_gone_as_a_whole_is_offline() {
+fn a_deleted_log_directory_goes_offline() {
     let (disk, _) = stopped(Start::Manifest);
     let (directory, mut log) = open(&disk);
     disk.remove_dir_all(std::path::Path::new(DIR)).unwrap();

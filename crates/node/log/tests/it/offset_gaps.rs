@@ -85,7 +85,7 @@ fn check(disk: &SimDisk, written: &[i64], flushed: usize, crash: &Crash, context
 }
 
 #[test]
-fn gaps_are_no_damage_whatever_a_crash_leaves() {
+fn offset_gaps_are_not_reported_as_damage_after_any_crash() {
     let (disk, directory, mut log) = fresh(&config());
     disk.record();
     let mut written = Vec::new();
@@ -124,7 +124,7 @@ fn gaps_are_no_damage_whatever_a_crash_leaves() {
 /// Checks that a log accepts an offset gap between two segments. A Kafka follower creates one when
 /// it starts a segment at the first batch after a gap.
 #[test]
-fn a_segment_may_begin_behind_a_gap() {
+fn a_segment_may_start_after_an_offset_gap() {
     let (disk, directory, log) = fresh(&config());
     drop((log, directory));
     for (base, offsets) in [(0, vec![vec![0, 2], vec![5]]), (9, vec![vec![9], vec![11]])] {
@@ -143,7 +143,7 @@ fn a_segment_may_begin_behind_a_gap() {
 /// Checks that a corrupt base offset is not mistaken for a compaction gap. The checksum does not
 /// cover the base offset, but the next batch reveals the corruption.
 #[test]
-fn a_wrong_offset_is_no_gap() {
+fn a_corrupt_base_offset_is_reported_as_damage_and_not_taken_for_a_gap() {
     let (disk, directory, mut log) = fresh(&config());
     for at in 0..4 {
         copy(&mut log, &[at]);

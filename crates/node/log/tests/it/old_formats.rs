@@ -176,7 +176,7 @@ fn old_segments_are_served_after_any_stop() {
 }
 
 #[test]
-fn damage_in_an_old_segment_is_seen_and_stepped_over() {
+fn corruption_in_a_legacy_segment_is_detected_and_later_records_stay_readable() {
     let (disk, all) = disk(&config());
     let all = untimed(all);
     let path = file("00000000000000000060.log");
@@ -191,7 +191,7 @@ fn damage_in_an_old_segment_is_seen_and_stepped_over() {
 }
 
 #[test]
-fn old_messages_are_cut_as_they_are_stored() {
+fn legacy_messages_are_truncated_at_stored_message_boundaries() {
     for (target, end) in [(65, 65), (43, 40), (14, 10), (5, 5)] {
         let (disk, all) = disk(&config());
         let (directory, mut log) = open(&disk, &config());

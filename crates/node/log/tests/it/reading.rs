@@ -85,7 +85,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
 
     #[test]
-    fn agree_with_a_list_of_all_batches(
+    fn reads_and_timestamp_lookups_match_a_linear_scan(
         batches in proptest::collection::vec((1u8..6, 0u8..90, 0u16..3000), 1..60),
         reads in proptest::collection::vec((0u16..200, 0u16..240, 0usize..3000, any::<bool>()), 1..30),
         times in proptest::collection::vec(0u16..3200, 1..20),

@@ -32,7 +32,7 @@ fn fill(log: &mut PartitionLog) {
 }
 
 #[test]
-fn segments_go_by_time_when_their_newest_record_is_old() {
+fn retention_ms_deletes_segments_whose_newest_record_has_expired() {
     let (disk, _directory, mut log) = fresh(&config());
     fill(&mut log);
     let before: Vec<_> = log.segment_base_offsets().collect();
@@ -58,7 +58,7 @@ fn segments_go_by_time_when_their_newest_record_is_old() {
 }
 
 #[test]
-fn everything_old_goes_and_an_empty_segment_stays() {
+fn a_fully_expired_log_keeps_one_empty_segment() {
     let (_disk, _directory, mut log) = fresh(&config());
     fill(&mut log);
     log.set_config(LogConfig { retention_ms: 10, ..config() });
@@ -71,7 +71,7 @@ fn everything_old_goes_and_an_empty_segment_stays() {
 }
 
 #[test]
-fn nothing_goes_above_the_high_watermark() {
+fn retention_deletes_nothing_above_the_high_watermark() {
     let (_disk, _directory, mut log) = fresh(&config());
     fill(&mut log);
     log.set_high_watermark(offset(7));
@@ -81,7 +81,7 @@ fn nothing_goes_above_the_high_watermark() {
 }
 
 #[test]
-fn segments_go_by_size() {
+fn retention_bytes_deletes_the_oldest_segments() {
     let (_disk, _directory, mut log) = fresh(&config());
     fill(&mut log);
     let size = log.size_bytes();

@@ -74,7 +74,7 @@ fn forbid_visits(disk: &SimDisk) {
 }
 
 #[test]
-fn a_clean_start_and_stop_visit_no_partition() {
+fn a_clean_startup_and_shutdown_access_no_partition_directory() {
     // Everything that the shutdown wrote is durable.
     let disk = stopped().crashed(Crash::PowerLossAll);
     for _ in 0..2 {
@@ -96,7 +96,7 @@ fn a_clean_start_and_stop_visit_no_partition() {
 }
 
 #[test]
-fn a_log_out_of_the_manifest_goes_on_like_any_other() {
+fn a_log_opened_from_the_manifest_reads_deduplicates_appends_and_recovers() {
     let disk = stopped();
     let directory = open_directory(&disk);
     for index in 0..LOGS {
@@ -128,7 +128,7 @@ fn a_log_out_of_the_manifest_goes_on_like_any_other() {
 }
 
 #[test]
-fn a_manifest_is_not_believed_after_anybody_elses_clean_stop() {
+fn a_stale_manifest_is_ignored_after_a_kafka_style_clean_shutdown() {
     let disk = stopped();
     let old = disk.content(&Path::new(DIR).join(".keld-manifest")).unwrap();
     let directory = open_directory(&disk);
@@ -145,7 +145,7 @@ fn a_manifest_is_not_believed_after_anybody_elses_clean_stop() {
 }
 
 #[test]
-fn a_manifest_with_a_wrong_byte_is_not_believed() {
+fn a_corrupt_manifest_does_not_affect_the_records_read() {
     let pristine = stopped();
     let path = Path::new(DIR).join(".keld-manifest");
     let length = pristine.content(&path).unwrap().len() as u64;
@@ -167,7 +167,7 @@ fn a_manifest_with_a_wrong_byte_is_not_believed() {
 }
 
 #[test]
-fn a_directory_that_is_gone_is_not_made_up() {
+fn a_deleted_partition_directory_opens_empty_despite_the_manifest() {
     let disk = stopped();
     disk.remove_dir_all(&Path::new(DIR).join("topic-5")).unwrap();
     let directory = open_directory(&disk);
@@ -196,7 +196,7 @@ fn another_topic_of_the_same_name_is_refused() {
 }
 
 #[test]
-fn a_segment_that_was_changed_since_is_told_and_looked_at_by_the_next_start() {
+fn a_segment_resized_after_shutdown_fails_appends_and_is_checked_at_next_startup() {
     let pristine = stopped();
     let path = Path::new(DIR).join("topic-5/00000000000000000000.log");
     let content = pristine.content(&path).unwrap();

@@ -26,7 +26,7 @@ fn stamped(values: &[&[u8]], at: i64, leader_epoch: i32) -> Bytes {
 }
 
 #[test]
-fn truncation_cuts_at_batches_and_takes_epochs_and_producers_with_it() {
+fn truncation_removes_whole_batches_and_rolls_back_epochs_and_producer_state() {
     let (disk, directory, mut log) = fresh(&config());
     let producer = |sequence| Some(Producer { id: 3, epoch: 0, sequence });
     for n in 0..40 {
@@ -59,7 +59,7 @@ fn truncation_cuts_at_batches_and_takes_epochs_and_producers_with_it() {
 }
 
 #[test]
-fn a_reader_who_reads_on_finds_what_stands_there_after_a_cut() {
+fn a_sequential_read_after_a_truncation_returns_the_new_batch() {
     let (_disk, _directory, mut log) = fresh(&config());
     for value in [b"one", b"two"] {
         append_bytes(&mut log, &batch(&[value], NOW, None), 0, NOW).unwrap();
@@ -81,7 +81,7 @@ fn end_of(leader_epoch: i32, end: i64) -> EpochEndOffset {
 }
 
 #[test]
-fn an_epoch_without_records_is_forgotten_by_a_truncation_that_cuts_nothing() {
+fn truncating_to_the_log_end_removes_a_leader_epoch_without_records() {
     let (_disk, _directory, mut log) = fresh(&config());
     append(&mut log, &[b"a"]);
     log.assign_epoch(epoch(5), log.log_end_offset()).unwrap();
@@ -95,7 +95,7 @@ fn an_epoch_without_records_is_forgotten_by_a_truncation_that_cuts_nothing() {
 /// Checks that a log rejects a leader epoch older than that of its existing records. If it accepted
 /// the epoch, those records would be left without one, and followers would truncate too far.
 #[test]
-fn an_epoch_below_that_of_records_before_it_is_refused() {
+fn a_leader_epoch_below_that_of_existing_records_is_rejected() {
     let (_disk, _directory, mut log) = fresh(&config());
     log.append_as_follower(&stamped(&[b"a"], 0, 2), epoch(9), NOW).unwrap();
     log.append_as_follower(&stamped(&[b"b"], 1, 5), epoch(9), NOW).unwrap();
@@ -115,7 +115,7 @@ fn an_epoch_below_that_of_records_before_it_is_refused() {
 }
 
 #[test]
-fn a_follower_takes_batches_as_they_are() {
+fn a_follower_appends_valid_batches_unchanged_and_rejects_invalid_ones() {
     let (_disk, _directory, mut log) = fresh(&config());
     let mut both = stamped(&[b"a", b"b"], 0, 2).to_vec();
     both.extend_from_slice(&stamped(&[b"c"], 2, 3));
@@ -155,7 +155,7 @@ fn a_stale_leader_is_refused() {
 }
 
 #[test]
-fn a_log_starts_anew_at_a_snapshots_end() {
+fn a_full_truncation_restarts_the_log_at_the_given_offset() {
     let (disk, directory, mut log) = fresh(&config());
     for _ in 0..30 {
         append(&mut log, &[b"something"]);
@@ -177,7 +177,7 @@ fn a_log_starts_anew_at_a_snapshots_end() {
 }
 
 #[test]
-fn the_window_of_five_is_there_after_a_clean_stop() {
+fn a_producers_last_five_batches_are_deduplicated_after_a_clean_shutdown() {
     let (disk, directory, mut log) = fresh(&config());
     let producer = |sequence| Some(Producer { id: 3, epoch: 0, sequence });
     for n in 0..7 {
@@ -197,7 +197,7 @@ fn the_window_of_five_is_there_after_a_clean_stop() {
 }
 
 #[test]
-fn a_flush_that_began_before_a_truncation_proves_nothing_after_it() {
+fn a_flush_started_before_a_truncation_does_not_advance_the_durable_offset() {
     let (_disk, _directory, mut log) = fresh(&config());
     for _ in 0..10 {
         append(&mut log, &[b"something"]);

@@ -19,7 +19,7 @@ fn expected() -> Vec<u8> {
 }
 
 #[test]
-fn a_slow_disk_holds_up_nobody_else() {
+fn a_slow_disk_read_does_not_block_other_connections() {
     let mut slow = None;
     let world = world_in(Limits::default(), |env| {
         let (env, made) = SlowReads::wrap(env, "/file", Duration::from_secs(3));
@@ -48,7 +48,7 @@ fn a_slow_disk_holds_up_nobody_else() {
 }
 
 #[test]
-fn peers_that_take_nothing_cost_no_copies_and_others_are_served() {
+fn clients_that_do_not_read_get_backpressure_and_others_are_served() {
     let world = world(Limits { output_bytes_max: 1 << 20, ..Limits::default() });
     let env = world.client.env().clone();
     let stats = world.server.stats();
@@ -83,7 +83,7 @@ fn peers_that_take_nothing_cost_no_copies_and_others_are_served() {
 }
 
 #[test]
-fn a_peer_that_takes_nothing_is_closed_when_it_was_silent_for_long_enough() {
+fn a_client_that_does_not_read_is_disconnected_after_the_idle_timeout() {
     let idle = Duration::from_secs(60);
     let world = world(Limits { idle, ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
@@ -111,7 +111,7 @@ fn a_peer_that_takes_nothing_is_closed_when_it_was_silent_for_long_enough() {
 }
 
 #[test]
-fn a_peer_that_takes_an_answer_slowly_is_not_silent() {
+fn a_client_that_reads_responses_slowly_does_not_hit_the_idle_timeout() {
     let world = world(Limits { idle: Duration::from_secs(10), ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let talk = async move {

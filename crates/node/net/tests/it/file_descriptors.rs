@@ -129,7 +129,7 @@ async fn asks(client: &mut Client) -> bool {
 }
 
 #[test]
-fn connections_leave_descriptors_to_others_and_the_quietest_give_way() {
+fn connections_respect_the_descriptor_reserve_and_idle_ones_are_evicted() {
     let (world, numbers) = world();
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let stats = world.server.stats();

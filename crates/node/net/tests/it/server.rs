@@ -150,7 +150,7 @@ pub(crate) fn request(key: [u8; 2], what: u8, number: u8) -> Vec<u8> {
 }
 
 #[test]
-fn answers_keep_the_order_and_only_produce_requests_overlap() {
+fn responses_are_in_request_order_and_only_produce_requests_are_pipelined() {
     let world = world(Limits::default());
     let (env, handler) = (world.client.env().clone(), Arc::clone(&world.handler));
     let clock = world.simulation.clock().clone();
@@ -182,7 +182,7 @@ fn answers_keep_the_order_and_only_produce_requests_overlap() {
 }
 
 #[test]
-fn requests_that_come_in_one_piece_are_answered_in_order_up_to_the_one_that_ends_it() {
+fn requests_sent_in_one_write_are_handled_in_order_until_one_closes_the_connection() {
     let world = world(Limits { in_flight_max: 3, ..Limits::default() });
     let (env, handler) = (world.client.env().clone(), Arc::clone(&world.handler));
     let talk = async move {
@@ -237,7 +237,7 @@ fn file_ranges_and_bytes_arrive_as_one_frame() {
 }
 
 #[test]
-fn hostile_frames_end_their_connection_and_no_other() {
+fn an_invalid_frame_closes_only_its_own_connection() {
     let world = world(Limits { request_bytes_max: 1000, ..Limits::default() });
     let env = world.client.env().clone();
     let talk = async move {
@@ -273,7 +273,7 @@ fn hostile_frames_end_their_connection_and_no_other() {
 }
 
 #[test]
-fn a_silent_connection_is_closed_and_a_busy_one_is_not() {
+fn an_idle_connection_is_closed_but_not_while_a_request_is_in_flight() {
     let world = world(Limits { idle: Duration::from_secs(10), ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let talk = async move {
@@ -290,7 +290,7 @@ fn a_silent_connection_is_closed_and_a_busy_one_is_not() {
 }
 
 #[test]
-fn limits_of_connections_hold() {
+fn the_per_ip_connection_limit_is_enforced() {
     let limits = Limits { connections_per_ip_max: 2, ..Limits::default() };
     let world = world(limits);
     let env = world.client.env().clone();
@@ -396,7 +396,7 @@ fn connections_come_no_faster_than_allowed() {
 }
 
 #[test]
-fn stopping_lets_answers_out_and_then_closes() {
+fn shutdown_drains_responses_until_the_timeout_then_closes_connections() {
     let world = world(Limits::default());
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let connect = async move {

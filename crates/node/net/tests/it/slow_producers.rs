@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 #[test]
-fn producers_that_send_a_byte_a_second_are_answered_at_last_and_hold_up_nobody() {
+fn producers_sending_one_byte_per_second_are_served_and_do_not_block_others() {
     // The idle timeout is ten seconds. One byte per second keeps the connection alive.
     let (idle, receive) = (Duration::from_secs(10), Duration::from_secs(120));
     let world = world(Limits { idle, receive, ..Limits::default() });

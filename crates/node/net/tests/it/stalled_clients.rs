@@ -28,7 +28,7 @@ fn held(stats: &ServerStats) -> usize {
 }
 
 #[test]
-fn requests_that_do_not_get_on_give_their_memory_to_those_that_do() {
+fn stalled_requests_are_evicted_to_free_memory_for_active_ones() {
     let world = world(limits());
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let stats = world.server.stats();
@@ -66,7 +66,7 @@ fn requests_that_do_not_get_on_give_their_memory_to_those_that_do() {
 }
 
 #[test]
-fn answers_that_nobody_takes_are_bounded_together() {
+fn total_memory_of_unread_responses_is_bounded() {
     let world = world(limits());
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let stats = world.server.stats();
@@ -102,7 +102,7 @@ fn answers_that_nobody_takes_are_bounded_together() {
 }
 
 #[test]
-fn a_request_must_arrive_in_time_or_bring_enough() {
+fn the_receive_timeout_closes_only_connections_below_the_minimum_rate() {
     let receive = Duration::from_secs(30);
     let world = world(Limits { receive, ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
@@ -160,7 +160,7 @@ fn guarded(limits: Limits) -> World {
 }
 
 #[test]
-fn half_handshakes_give_their_places_to_those_who_go_on() {
+fn stalled_handshakes_are_limited_and_evicted_for_new_clients() {
     let world = guarded(Limits { handshakes_max: 10, ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let stats = world.server.stats();
@@ -194,7 +194,7 @@ fn half_handshakes_give_their_places_to_those_who_go_on() {
 }
 
 #[test]
-fn a_user_has_as_many_connections_as_he_may() {
+fn the_per_principal_connection_limit_is_enforced() {
     let world = guarded(Limits { connections_per_principal_max: 2, ..Limits::default() });
     let (env, clock) = (world.client.env().clone(), world.simulation.clock().clone());
     let talk = async move {

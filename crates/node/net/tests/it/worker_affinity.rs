@@ -38,7 +38,7 @@ impl RequestHandler for WorkerReporter {
 }
 
 #[test]
-fn a_reader_follows_the_worker_that_wakes_it_and_loses_no_request() {
+fn a_consumer_connection_moves_to_the_worker_that_wakes_it_and_loses_no_request() {
     let runtime = OsRuntime::start(2, 1).unwrap();
     let env = runtime.env();
     let bind = async move {

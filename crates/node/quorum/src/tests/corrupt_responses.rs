@@ -128,7 +128,7 @@ fn flipped(bytes: &Bytes, at: usize) -> Bytes {
 }
 
 #[test]
-fn metadata_records_that_were_damaged_are_not_taken() {
+fn corrupt_fetched_metadata_records_are_rejected_and_refetched() {
     let flip_last = |bytes: Bytes| flipped(&bytes, bytes.len() - 1);
     let cut = |bytes: Bytes| bytes.slice(..bytes.len() - 1);
     let flip_first = |bytes: Bytes| flipped(&bytes, 70);
@@ -154,7 +154,7 @@ fn metadata_records_that_were_damaged_are_not_taken() {
 }
 
 #[test]
-fn a_snapshot_that_was_damaged_or_cut_short_is_not_taken() {
+fn a_corrupt_or_truncated_snapshot_is_rejected_and_refetched() {
     let flip = |bytes: Bytes| flipped(&bytes, bytes.len() / 2);
     let cut = |bytes: Bytes| bytes.slice(..bytes.len() / 2);
     let spoils: [&dyn Fn(Bytes) -> Bytes; 2] = [&flip, &cut];

@@ -11,7 +11,7 @@ use keld_scenario::{ParsedCommand, Script, check};
 use std::path::Path;
 
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_files_produce_their_expected_output() {
     check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios"), 10, World::default);
 }
 

@@ -589,7 +589,7 @@ fn one_voter_commits_only_what_it_flushed() {
 }
 
 #[test]
-fn voters_come_and_go_and_the_late_take_snapshots() {
+fn the_quorum_stays_safe_under_voter_changes_and_snapshot_installs() {
     let (mut changes, mut installed, mut committed) = (0, 0, 0);
     for seed in 3000..=3060 {
         println!("seed {seed}, voters change");
@@ -608,7 +608,7 @@ fn voters_come_and_go_and_the_late_take_snapshots() {
 }
 
 #[test]
-fn one_seed_gives_one_history() {
+fn the_simulation_is_deterministic_for_a_seed() {
     let history = |seed| {
         let mut world = World::new(seed, 3);
         while world.now < 20_000 {

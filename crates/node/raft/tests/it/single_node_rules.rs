@@ -71,7 +71,7 @@ fn the_only_voter_starts_a_new_epoch_after_a_restart() {
 }
 
 #[test]
-fn a_vote_is_durable_before_it_is_answered_and_given_once_an_epoch() {
+fn a_vote_is_persisted_before_the_response_and_granted_once_per_epoch() {
     let (mut node, _) = node(&[1, 2, 3], None, LogView::empty());
     let now = Millis::new(1);
     let effects = node.step(now, vote(2, 1, (0, 0), false)).unwrap();
@@ -215,7 +215,7 @@ fn fails(node: &mut RaftNode, at: u64, request_id: RequestId, is_refused: bool) 
 }
 
 #[test]
-fn a_leader_that_nobody_listens_for_is_not_waited_for() {
+fn a_refused_connection_to_the_leader_starts_a_pre_vote_before_the_fetch_timeout() {
     let (mut node, request_id) = following(&[1, 2, 3]);
     assert!(!granted(&node.step(Millis::new(20), vote(2, 1, (0, 0), true)).unwrap()).1);
     fails(&mut node, 20, request_id, true);
@@ -235,7 +235,7 @@ fn a_leader_that_nobody_listens_for_is_not_waited_for() {
 }
 
 #[test]
-fn voters_that_lost_their_leader_do_not_ask_at_once_together() {
+fn voters_stagger_their_pre_votes_after_losing_the_leader() {
     // Node 1 is second among the remaining voters.
     let (mut node, request_id) = following(&[0, 1, 3]);
     fails(&mut node, 20, request_id, true);
@@ -246,7 +246,7 @@ fn voters_that_lost_their_leader_do_not_ask_at_once_together() {
 }
 
 #[test]
-fn a_leader_that_answers_again_is_followed_on() {
+fn a_follower_keeps_its_leader_if_it_responds_again_before_the_pre_vote() {
     let (mut node, request_id) = following(&[1, 2, 3]);
     let effects = fails(&mut node, 20, request_id, true);
     let request_id = fetch_sent(&effects, 2).expect("another voter is asked meanwhile");
@@ -272,7 +272,7 @@ fn a_leader_that_answers_again_is_followed_on() {
 }
 
 #[test]
-fn a_leader_that_resigns_is_not_held_on_to() {
+fn a_follower_grants_pre_votes_after_its_leader_resigns() {
     let (mut node, _) = following(&[1, 2, 3]);
     assert!(!granted(&node.step(Millis::new(20), vote(2, 1, (0, 0), true)).unwrap()).1);
     let end = Request::EndQuorumEpoch(keld_raft::EndQuorumEpoch {
@@ -287,7 +287,7 @@ fn a_leader_that_resigns_is_not_held_on_to() {
 }
 
 #[test]
-fn a_broken_connection_alone_brings_no_election_on() {
+fn a_broken_connection_alone_does_not_trigger_an_election() {
     let (mut node, request_id) = following(&[1, 2, 3]);
     fails(&mut node, 20, request_id, false);
     node.step(Millis::new(1900), Input::Tick).unwrap();
@@ -296,7 +296,7 @@ fn a_broken_connection_alone_brings_no_election_on() {
 }
 
 #[test]
-fn a_leader_that_would_cut_committed_records_stops_the_node() {
+fn divergence_below_the_high_watermark_is_a_fatal_error() {
     let election = ElectionState { epoch: epoch(2), leader: Some(BrokerId::new(2)), voted: None };
     let log = LogView::recovered(Offset::ZERO, Offset::new(5), [(epoch(2), Offset::ZERO)]);
     let (mut node, effects) = node(&[1, 2, 3], Some(election), log);
@@ -325,7 +325,7 @@ fn a_leader_that_would_cut_committed_records_stops_the_node() {
 }
 
 #[test]
-fn a_follower_takes_no_batch_with_a_gap_or_an_epoch_above_the_leaders() {
+fn a_follower_rejects_a_batch_with_an_offset_gap_or_an_invalid_epoch() {
     for (base, in_epoch) in [(6, 2), (5, 3), (5, 1)] {
         let election =
             ElectionState { epoch: epoch(2), leader: Some(BrokerId::new(2)), voted: None };
@@ -382,7 +382,7 @@ fn a_leader_without_its_majority_resigns() {
 }
 
 #[test]
-fn a_follower_whose_log_parts_from_the_leaders_learns_no_high_watermark() {
+fn a_diverging_follower_ignores_the_high_watermark_until_its_log_matches() {
     let election = ElectionState { epoch: epoch(4), leader: Some(BrokerId::new(2)), voted: None };
     // Two epochs that the leader does not have.
     let epochs = [(epoch(1), Offset::ZERO), (epoch(2), Offset::new(3)), (epoch(3), Offset::new(6))];
@@ -417,7 +417,7 @@ fn a_follower_whose_log_parts_from_the_leaders_learns_no_high_watermark() {
 }
 
 #[test]
-fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
+fn a_follower_that_is_too_far_behind_fetches_and_installs_the_snapshot() {
     let election = ElectionState { epoch: epoch(2), leader: Some(BrokerId::new(2)), voted: None };
     let (mut node, effects) = node(&[1, 2, 3], Some(election), LogView::empty());
     let from = BrokerId::new(2);

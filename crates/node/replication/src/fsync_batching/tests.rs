@@ -253,25 +253,25 @@ fn enumerate_in(world: &World, appends: usize, burst: usize, seed: u64) -> usize
 }
 
 #[test]
-fn what_is_committed_survives_every_crash_with_a_sync_a_file() {
+fn committed_records_survive_every_crash_with_per_file_syncs() {
     let states: usize = (0..4).map(|seed| enumerate(3, 40, 1, seed)).sum();
     assert!(states > 2000, "{states}");
 }
 
 #[test]
-fn what_is_committed_survives_every_crash_with_syncs_side_by_side() {
+fn committed_records_survive_every_crash_with_parallel_syncs() {
     let states: usize = (0..3).map(|seed| enumerate(5, 14, 3, 50 + seed)).sum();
     assert!(states > 1000, "{states}");
 }
 
 #[test]
-fn what_is_committed_survives_every_crash_with_a_sync_of_the_volume() {
+fn committed_records_survive_every_crash_with_volume_syncs() {
     let states: usize = (0..2).map(|seed| enumerate(18, 4, 18, 100 + seed)).sum();
     assert!(states > 1000, "{states}");
 }
 
 #[test]
-fn what_is_committed_survives_every_crash_with_the_journal() {
+fn committed_records_survive_every_crash_with_the_journal() {
     for (partitions, appends, burst) in [(1, 150, 1), (3, 40, 2)] {
         let world = world_with(7, partitions, true);
         enumerate_in(&world, appends, burst, 7);
@@ -340,7 +340,7 @@ fn outcomes(world: &World) -> Vec<Result<(), PartitionError>> {
 }
 
 #[test]
-fn a_failed_sync_tells_everybody_in_the_directory_and_is_not_tried_again() {
+fn a_failed_sync_takes_every_partition_in_the_directory_offline_permanently() {
     for (partitions, operation) in
         [(1, DiskOperation::Sync), (3, DiskOperation::Sync), (30, DiskOperation::SyncVolume)]
     {
@@ -374,7 +374,7 @@ fn a_failed_volume_sync_commits_nothing() {
 }
 
 #[test]
-fn slow_volume_syncs_are_avoided_for_ever_longer_and_tried_again() {
+fn slow_volume_syncs_are_retried_with_exponential_backoff() {
     let mut costs = SyncCosts::default();
     assert!(!costs.prefers_volume(VOLUME_SYNCS_MIN - 1));
     assert!(costs.prefers_volume(100));

@@ -16,7 +16,7 @@ fn lease() -> Lease {
 }
 
 #[test]
-fn a_pause_of_a_session_loses_it_before_anybody_takes_note() {
+fn a_session_long_pause_loses_the_lease_before_the_background_task_runs() {
     let lease = lease();
     lease.heard(ms(1000), ms(1001));
     assert!(lease.holds(ms(9999)));
@@ -26,7 +26,7 @@ fn a_pause_of_a_session_loses_it_before_anybody_takes_note() {
 }
 
 #[test]
-fn it_comes_back_with_metadata_of_a_later_moment_only() {
+fn only_metadata_newer_than_the_loss_restores_the_lease() {
     let lease = lease();
     lease.ran(ms(15_000));
     // Neither a heartbeat response nor metadata from before the loss restores the lease.
@@ -40,7 +40,7 @@ fn it_comes_back_with_metadata_of_a_later_moment_only() {
 }
 
 #[test]
-fn an_answer_that_waited_through_the_pause_does_not_hide_it() {
+fn a_heartbeat_response_after_a_pause_does_not_hide_the_pause() {
     let lease = lease();
     // A heartbeat is sent and answered after the pause, before the background task detects it.
     assert_eq!(lease.heard(ms(20_000), ms(20_001)), Some(ms(20_001)));
@@ -50,7 +50,7 @@ fn an_answer_that_waited_through_the_pause_does_not_hide_it() {
 }
 
 #[test]
-fn a_controller_that_is_away_takes_nothing() {
+fn a_running_broker_keeps_the_lease_while_the_controller_is_unreachable() {
     let lease = lease();
     for now in (0..3_600_000).step_by(400) {
         assert_eq!(lease.ran(ms(now)), None);
@@ -59,7 +59,7 @@ fn a_controller_that_is_away_takes_nothing() {
 }
 
 #[test]
-fn a_second_pause_needs_evidence_of_its_own() {
+fn a_second_pause_requires_newer_metadata_to_restore_the_lease() {
     let lease = lease();
     lease.ran(ms(15_000));
     lease.ran(ms(30_000));
@@ -68,7 +68,7 @@ fn a_second_pause_needs_evidence_of_its_own() {
 }
 
 #[test]
-fn a_broker_that_begins_late_has_lost_nothing() {
+fn a_slow_startup_does_not_count_as_a_pause() {
     let lease = lease();
     lease.begin(ms(60_000));
     assert_eq!(lease.ran(ms(60_100)), None);
@@ -147,7 +147,7 @@ fn check(events: Vec<Event>) {
 
 proptest! {
     #[test]
-    fn it_refuses_after_a_session_that_ended_unheard_and_never_else(
+    fn the_lease_is_lost_if_a_pause_expires_the_session_and_survives_short_pauses(
         events in proptest::collection::vec(event(), 1..60)
     ) {
         check(events);

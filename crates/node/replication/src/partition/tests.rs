@@ -124,7 +124,7 @@ fn read(partition: &Partition, offset: i64) -> Result<Read, PartitionError> {
 const NOW: i64 = keld_env::sim::WALL_START_MS;
 
 #[test]
-fn a_partition_without_a_registration_leads_nothing() {
+fn an_unregistered_or_follower_partition_returns_not_leader() {
     let world = world(settings(i64::MAX, 1));
     assert!(matches!(
         append(&world.partition, &batch(&[NOW])),
@@ -136,7 +136,7 @@ fn a_partition_without_a_registration_leads_nothing() {
 }
 
 #[test]
-fn the_leader_of_one_commits_what_it_appends_and_bounds_reads() {
+fn a_single_replica_leader_commits_on_append_and_rejects_out_of_range_reads() {
     let world = world(settings(i64::MAX, 3));
     let partition = &world.partition;
     partition.apply(&registration(1, 4, 0, &[1]));
@@ -169,7 +169,7 @@ fn epochs_of_clients_are_checked_and_old_registrations_ignored() {
 }
 
 #[test]
-fn an_epoch_not_yet_written_answers_as_one_that_is() {
+fn offset_lookups_are_the_same_before_and_after_the_leader_epoch_is_written() {
     let world = world(settings(i64::MAX, 1));
     let partition = &world.partition;
     let ends = |partition: &Partition| -> Vec<Option<(i32, i64)>> {
@@ -275,7 +275,7 @@ fn batches_appended_together_have_an_outcome_each() {
 }
 
 #[test]
-fn batches_appended_together_count_for_who_waits() {
+fn batches_appended_together_count_toward_a_waiters_min_bytes() {
     let world = world(settings(i64::MAX, 1));
     let partition = &world.partition;
     partition.apply(&registration(1, 0, 0, &[1]));
@@ -331,7 +331,7 @@ fn abandoned_waiters_are_swept() {
 }
 
 #[test]
-fn a_demanded_flush_holds_the_high_watermark_until_it_is_durable() {
+fn a_required_flush_holds_back_the_high_watermark_until_it_completes() {
     let world = world(settings(1, 1));
     let partition = Arc::clone(&world.partition);
     partition.apply(&registration(1, 0, 0, &[1]));
@@ -347,7 +347,7 @@ fn a_demanded_flush_holds_the_high_watermark_until_it_is_durable() {
 }
 
 #[test]
-fn a_failed_flush_is_told_to_who_waits() {
+fn a_failed_flush_fails_the_commit_waiter_and_takes_the_partition_offline() {
     let world = world(settings(1, 1));
     let partition = Arc::clone(&world.partition);
     partition.apply(&registration(1, 0, 0, &[1]));
@@ -370,7 +370,7 @@ fn durable_settings() -> Settings {
 }
 
 #[test]
-fn only_what_is_durable_counts_where_the_topic_says_so() {
+fn a_durable_topic_advances_the_high_watermark_only_after_a_flush() {
     let world = world(durable_settings());
     let partition = Arc::clone(&world.partition);
     partition.apply(&registration(1, 0, 0, &[1]));
@@ -392,7 +392,7 @@ fn only_what_is_durable_counts_where_the_topic_says_so() {
 }
 
 #[test]
-fn a_mode_that_changes_takes_effect_at_once() {
+fn a_durability_mode_change_takes_effect_immediately() {
     let world = world(durable_settings());
     let partition = Arc::clone(&world.partition);
     partition.apply(&registration(1, 0, 0, &[1]));
@@ -408,7 +408,7 @@ fn a_mode_that_changes_takes_effect_at_once() {
 }
 
 #[test]
-fn a_new_leader_makes_durable_what_it_found() {
+fn a_new_leader_flushes_its_existing_records() {
     let world = world(settings(i64::MAX, 1));
     let partition = Arc::clone(&world.partition);
     partition.apply(&registration(1, 0, 0, &[1]));
@@ -430,7 +430,7 @@ fn a_new_leader_makes_durable_what_it_found() {
 }
 
 #[test]
-fn offsets_are_found_by_place_and_time_and_records_deleted_below() {
+fn list_offsets_and_delete_records_return_the_expected_offsets() {
     let world = world(settings(i64::MAX, 1));
     let partition = &world.partition;
     partition.apply(&registration(1, 2, 0, &[1]));

@@ -13,7 +13,7 @@ fn listed() -> (crate::partition::tests::World, Arc<DirtyPartitions>) {
 }
 
 #[test]
-fn a_partition_is_listed_once_until_the_node_has_looked() {
+fn a_partition_is_queued_only_once_until_maintenance_runs() {
     let (world, touched) = listed();
     let partition = &world.partition;
     assert_eq!(touched.take(), [partition.id()], "a new one is looked at");
@@ -28,7 +28,7 @@ fn a_partition_is_listed_once_until_the_node_has_looked() {
 }
 
 #[test]
-fn whoever_may_change_a_log_puts_it_on_the_list_and_whoever_asks_does_not() {
+fn mutating_calls_queue_the_partition_and_read_only_calls_do_not() {
     let (world, touched) = listed();
     let partition = &world.partition;
     let is_listed_by = |work: &dyn Fn()| {

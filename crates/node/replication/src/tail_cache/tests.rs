@@ -157,7 +157,7 @@ fn compare(world: &World, offset: Offset, bytes_max: usize, min_one_batch: bool)
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
     #[test]
-    fn a_tail_answers_what_the_log_would(
+    fn cached_reads_match_log_reads(
         steps in steps(),
         reads in proptest::collection::vec((0i64..12, 0usize..80_000, any::<bool>()), 1..8),
     ) {
@@ -175,7 +175,7 @@ proptest! {
 }
 
 #[test]
-fn who_keeps_up_is_served_without_a_look_at_the_files() {
+fn a_caught_up_consumer_is_served_from_memory() {
     let world = world(settings(i64::MAX, 1));
     let tails = tailed(&world);
     assert_eq!(tails.bytes(), 0, "nothing is held for nobody");
@@ -196,7 +196,7 @@ fn who_keeps_up_is_served_without_a_look_at_the_files() {
 }
 
 #[test]
-fn a_tail_that_nobody_reads_is_dropped() {
+fn an_unread_tail_cache_is_dropped() {
     let world = world(settings(i64::MAX, 1));
     let tails = tailed(&world);
     let megabyte = batch_of_sizes(&[500_000, 500_000]);
@@ -213,7 +213,7 @@ fn a_tail_that_nobody_reads_is_dropped() {
 }
 
 #[test]
-fn all_tails_together_have_a_bound_and_the_one_read_longest_ago_goes_first() {
+fn total_cache_size_is_bounded_and_the_least_recently_read_tail_is_evicted() {
     let tails = TailCaches::new(100_000);
     let worlds: Vec<World> = (0..3).map(|_| world(settings(i64::MAX, 1))).collect();
     for world in &worlds {
@@ -236,7 +236,7 @@ fn all_tails_together_have_a_bound_and_the_one_read_longest_ago_goes_first() {
 }
 
 #[test]
-fn answers_hold_no_more_copies_than_tails_may_hold_bytes() {
+fn bytes_copied_into_responses_are_bounded_by_the_cache_limit() {
     let world = world(settings(i64::MAX, 1));
     let tails = tailed(&world);
     append(&world.partition, &batch_of_sizes(&[20_000])).unwrap();

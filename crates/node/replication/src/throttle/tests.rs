@@ -30,7 +30,7 @@ fn copy(limit: u64, piece: u64, until_ms: u64) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn the_rate_is_over_the_time_since_the_oldest_sample_and_at_least_over_one() {
+fn the_rate_is_averaged_since_the_oldest_sample_and_over_at_least_one_second() {
     let mut window = RateWindow::new(WINDOW);
     assert!(window.rate(ms(500)).abs() < f64::EPSILON);
     window.record(1000, ms(500));
@@ -46,7 +46,7 @@ fn the_rate_is_over_the_time_since_the_oldest_sample_and_at_least_over_one() {
 }
 
 #[test]
-fn nothing_passes_above_the_limit_until_the_rate_is_down_to_it() {
+fn the_allowance_is_zero_until_the_rate_drops_to_the_limit() {
     let mut window = RateWindow::new(WINDOW);
     assert_eq!(window.allowance(None, ms(0)), Allowance::Unlimited);
     assert_eq!(window.allowance(Some(1000), ms(0)), Allowance::Bytes(1000));
@@ -68,7 +68,7 @@ fn nothing_passes_above_the_limit_until_the_rate_is_down_to_it() {
 }
 
 #[test]
-fn what_passed_is_taken_off() {
+fn transferred_bytes_are_subtracted_from_the_allowance() {
     assert_eq!(Allowance::Bytes(10).less(4), Allowance::Bytes(6));
     assert_eq!(Allowance::Bytes(10).less(10), Allowance::Nothing(Duration::ZERO));
     assert_eq!(Allowance::Unlimited.less(u64::MAX), Allowance::Unlimited);
@@ -89,7 +89,7 @@ proptest! {
     /// Checks that throttled replication stays within 10 % of its byte rate limit, both over 30 s
     /// and over every 11 s window.
     #[test]
-    fn a_limit_is_held_within_a_tenth(limit in 10_000_u64..1_000_000_000, piece in 1_u64..20_000_000) {
+    fn throughput_stays_within_ten_percent_of_the_limit(limit in 10_000_u64..1_000_000_000, piece in 1_u64..20_000_000) {
         let until_ms = 30_000;
         // Make chunks large enough to reach the limit at one per millisecond.
         let piece = piece.max(limit / 500);

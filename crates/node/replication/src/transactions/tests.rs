@@ -63,7 +63,7 @@ fn last_stable(world: &World) -> i64 {
 }
 
 #[test]
-fn a_transaction_begins_only_where_its_coordinator_was_asked() {
+fn the_first_append_of_a_transaction_requires_verification() {
     let world = leading();
     assert!(is_not_part(append(&world, &batch(0, 0), None)));
     let guard = world.partition.begin_verification(first(0, 0)).unwrap();
@@ -80,7 +80,7 @@ fn a_transaction_begins_only_where_its_coordinator_was_asked() {
 }
 
 #[test]
-fn an_answer_about_a_transaction_that_is_over_begins_none() {
+fn a_late_verification_does_not_reopen_an_ended_transaction() {
     let world = leading();
     let late = world.partition.begin_verification(first(0, 0)).unwrap();
     end(&world, 0, false).unwrap();
@@ -91,7 +91,7 @@ fn an_answer_about_a_transaction_that_is_over_begins_none() {
 }
 
 #[test]
-fn answers_to_a_leader_of_an_earlier_epoch_are_void() {
+fn a_verification_from_an_earlier_leader_epoch_is_rejected() {
     let world = leading();
     let guard = world.partition.begin_verification(first(0, 0)).unwrap();
     world.partition.apply(&registration(2, 2, 1, &[1, 2]));
@@ -113,7 +113,7 @@ fn the_batch_that_was_sent_first_is_appended_first() {
 }
 
 #[test]
-fn a_marker_of_the_transaction_before_does_not_end_this_one() {
+fn a_marker_of_the_previous_transaction_does_not_end_the_current_one() {
     let world = leading();
     let guard = world.partition.begin_verification(first(4, 0)).unwrap();
     append(&world, &batch(4, 0), guard).unwrap();

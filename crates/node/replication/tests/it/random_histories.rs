@@ -283,7 +283,7 @@ proptest! {
     }
 
     #[test]
-    fn nor_where_only_what_is_durable_counts(steps in prop::collection::vec(step(), 1..40)) {
+    fn nothing_acknowledged_is_lost_with_the_durable_ack_policy(steps in prop::collection::vec(step(), 1..40)) {
         run(AckPolicy::Durable, &steps);
     }
 }

@@ -37,7 +37,7 @@ mod futures {
 }
 
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_files_produce_their_expected_output() {
     check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios"), 20, Runner::default);
 }
 

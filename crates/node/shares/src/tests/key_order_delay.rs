@@ -24,7 +24,7 @@ impl Numbers {
 }
 
 #[test]
-fn one_record_of_a_key_is_in_flight_and_they_come_in_their_order() {
+fn records_of_a_key_are_delivered_in_order_and_one_at_a_time() {
     for seed in 0..200 {
         println!("seed {seed}");
         let mut numbers = Numbers(seed);
@@ -104,7 +104,7 @@ fn one_record_of_a_key_is_in_flight_and_they_come_in_their_order() {
 }
 
 #[test]
-fn a_record_comes_at_its_time_and_holds_nobody_up() {
+fn a_delayed_record_is_delivered_when_due_and_does_not_block_later_records() {
     let rules = DeliverySettings { locks_max: 2, ..RULES };
     let second = Duration::from_secs(1);
     let singles = [0, 1, 2, 3].map(|offset| RecordConstraints {

@@ -289,7 +289,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_acknowledged_stays_so_and_all_else_comes_back(
+    fn acknowledgements_persist_and_unacknowledged_records_are_redelivered(
         steps in steps(),
         locks_max in 1..12_i64,
         deliveries_max in 2..6_i16,

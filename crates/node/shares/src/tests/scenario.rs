@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_files_produce_their_expected_output() {
     check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios"), 10, Runner::new);
 }
 

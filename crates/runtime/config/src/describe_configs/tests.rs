@@ -29,7 +29,7 @@ fn places(entry: &ConfigEntry) -> Vec<String> {
 }
 
 #[test]
-fn a_topic_option_shows_every_place_it_can_come_from() {
+fn a_topic_config_lists_its_synonyms_from_every_source() {
     let mut layers = layers("log.retention.hours=1");
     layers.dynamic_default = map(&[("log.retention.ms", "5000")]);
     let node = layers.node_config().expect("valid");
@@ -77,7 +77,7 @@ fn the_durability_of_a_topic_comes_from_the_topic_or_from_the_broker() {
 }
 
 #[test]
-fn hours_are_skipped_where_the_name_asked_for_is_weaker() {
+fn retention_synonyms_omit_options_of_higher_precedence() {
     let layers = layers("log.retention.hours=1\nlog.retention.minutes=2");
     let entries = broker(&layers);
     let entry = find(&entries, "log.retention.hours");
@@ -115,7 +115,7 @@ fn the_cluster_wide_resource_lists_only_what_is_set() {
 }
 
 #[test]
-fn groups_follow_the_broker_and_subscriptions_themselves() {
+fn group_configs_inherit_broker_defaults_and_client_metrics_use_their_own() {
     let layers = layers("");
     let node = layers.node_config().expect("valid");
     let entries = group(&layers, &node, &map(&[("consumer.session.timeout.ms", "46000")]));

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_of_the_inter_broker_listener_count_only_without_client_users() {
+    fn inter_broker_sasl_users_apply_only_if_no_client_listener_uses_sasl() {
         let logins = "listener.name.inner.plain.sasl.jaas.config=inner\n\
                       listener.name.clients.plain.sasl.jaas.config=clients";
         for (clients, expected) in [("SASL_SSL", "clients"), ("SSL", "inner")] {
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_remote_listener_is_reported_until_access_control_keeps_strangers_out() {
+    fn a_remote_listener_causes_a_warning_unless_it_requires_authentication() {
         for (protocol, listed, is_reported) in [
             ("SASL_SSL", "metrics", true),
             ("SASL_SSL", "registry", false),

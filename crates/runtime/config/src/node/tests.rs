@@ -35,7 +35,7 @@ fn a_combined_node_is_read() {
 }
 
 #[test]
-fn broker_id_and_node_id_are_one() {
+fn broker_id_is_an_alias_of_node_id() {
     let given = COMBINED.replace("node.id", "broker.id");
     let properties = Properties::parse(&given).expect("valid syntax");
     let config = NodeConfig::from_properties(&properties).expect("valid");
@@ -44,7 +44,7 @@ fn broker_id_and_node_id_are_one() {
 }
 
 #[test]
-fn required_options_are_asked_for_by_name() {
+fn a_missing_required_option_is_named_in_the_error() {
     let error = NodeConfig::from_properties(&Properties::new()).expect_err("nothing is set");
     assert_eq!(
         error.to_string(),
@@ -53,7 +53,7 @@ fn required_options_are_asked_for_by_name() {
 }
 
 #[test]
-fn values_out_of_bounds_are_refused_in_kafkas_words() {
+fn invalid_values_are_rejected_with_kafkas_error_messages() {
     for (given, message) in [
         (
             "num.partitions=0",
@@ -107,7 +107,7 @@ fn values_out_of_bounds_are_refused_in_kafkas_words() {
 }
 
 #[test]
-fn rules_between_options_are_kafkas() {
+fn cross_option_validation_matches_kafka() {
     for (given, message) in [
         ("log.roll.ms=0", "requirement failed: log.roll.ms must be greater than or equal to 1"),
         (
@@ -168,7 +168,7 @@ fn rules_between_options_are_kafkas() {
 }
 
 #[test]
-fn listeners_are_protected_as_the_map_says() {
+fn listeners_use_the_protocol_from_the_security_protocol_map() {
     for protocol in ["SSL", "SASL_SSL", "SASL_PLAINTEXT"] {
         let given = format!(
             "listeners=IN://localhost:9092,CONTROLLER://localhost:9093\n\
@@ -184,7 +184,7 @@ fn listeners_are_protected_as_the_map_says() {
 }
 
 #[test]
-fn what_keld_does_not_have_is_refused() {
+fn an_unsupported_authorizer_or_tiered_storage_setup_is_rejected() {
     let message = refusal("authorizer.class.name=kafka.security.authorizer.AclAuthorizer");
     assert!(message.starts_with("authorizer.class.name=kafka.security"), "{message}");
     assert!(message.contains("StandardAuthorizer is built in"), "{message}");
@@ -192,7 +192,7 @@ fn what_keld_does_not_have_is_refused() {
 }
 
 #[test]
-fn the_standard_authorizer_is_told_who_may_do_everything() {
+fn super_users_are_parsed_for_the_standard_authorizer() {
     const CLASS: &str =
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     assert_eq!(read("").expect("valid").authorization, None);
@@ -224,7 +224,7 @@ fn names_without_effect_and_unknown_ones_are_warned_about() {
 }
 
 #[test]
-fn the_strongest_retention_wins() {
+fn retention_ms_overrides_minutes_which_overrides_hours() {
     let retention = |more: &str| read(more).expect("valid").topic_defaults.retention_ms;
     assert_eq!(retention(""), 168 * 3_600_000);
     assert_eq!(retention("log.retention.hours=1"), 3_600_000);
@@ -244,7 +244,7 @@ fn a_controllers_wildcard_address_is_advertised_as_its_voter_entry() {
 }
 
 #[test]
-fn http_is_on_loopback_unless_told_otherwise() {
+fn http_listens_on_loopback_by_default() {
     let config = read("").expect("valid").http;
     assert_eq!(config.listeners[0].at.host, "127.0.0.1");
     assert!(!config.explicit);
@@ -322,7 +322,7 @@ fn http_that_is_open_beyond_this_machine_starts_with_a_warning_that_names_the_ri
 }
 
 #[test]
-fn plain_and_the_interfaces_without_a_login_are_off_unless_they_are_named() {
+fn sasl_plain_and_the_connect_and_registry_listeners_are_off_by_default() {
     let config = read(&outer("SASL_PLAINTEXT", "node")).expect("valid");
     let logins = config.protection.listeners.values().filter_map(|own| own.sasl.as_ref());
     // GSSAPI is Kafka's default. It needs a JAAS entry.
@@ -359,7 +359,7 @@ fn connection_limits_by_address_and_listener() {
 }
 
 #[test]
-fn consumers_are_sent_to_their_rack_by_the_name_of_kafkas_class() {
+fn replica_selector_class_accepts_only_kafkas_rack_aware_selector() {
     let by_rack = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let selects = |more: &str| read(more).unwrap().replication.selects_replica_by_rack;
     assert!(selects(by_rack));
@@ -372,7 +372,7 @@ fn consumers_are_sent_to_their_rack_by_the_name_of_kafkas_class() {
 }
 
 #[test]
-fn how_much_is_copied_side_by_side() {
+fn replica_fetcher_and_alter_log_dirs_thread_counts_are_parsed() {
     let given = |more: &str| {
         let replication = read(more).unwrap().replication;
         (replication.num_replica_fetchers, replication.num_replica_alter_log_dirs_threads)
@@ -426,7 +426,7 @@ fn throttles_have_a_rate_and_a_window_each() {
 }
 
 #[test]
-fn what_only_a_shell_or_windows_reads_is_not_made_a_folder() {
+fn log_dirs_with_shell_syntax_urls_or_windows_paths_are_rejected() {
     for (folder, reason) in [
         ("${KAFKA_HOME}/logs", "${KAFKA_HOME} is not expanded in a properties file: use the value"),
         (
@@ -469,7 +469,7 @@ fn quotes_and_comments_in_other_values_are_warned_about() {
 }
 
 #[test]
-fn data_does_not_go_to_the_default_folder_because_of_a_misspelling() {
+fn misspelled_log_dirs_is_an_error_and_unset_log_dirs_is_a_warning() {
     let without = COMBINED.replace("log.dirs", "log.drs");
     let read = |text: &str| NodeConfig::from_properties(&Properties::parse(text).expect("syntax"));
     assert_eq!(
@@ -484,7 +484,7 @@ fn data_does_not_go_to_the_default_folder_because_of_a_misspelling() {
 }
 
 #[test]
-fn a_file_of_zookeepers_time_is_told_what_to_write_instead() {
+fn zookeeper_era_options_are_reported_with_their_kraft_replacements() {
     let old = "broker.id=3\nport=9092\nlog.dirs=/data\nzookeeper.connect=zk:2181/kafka\n\
                zookeeper.connection.timeout.ms=18000";
     let error = NodeConfig::from_properties(&Properties::parse(old).expect("syntax"));
@@ -504,7 +504,7 @@ fn a_file_of_zookeepers_time_is_told_what_to_write_instead() {
 }
 
 #[test]
-fn a_topics_name_of_an_option_gets_the_brokers() {
+fn a_topic_option_in_the_broker_config_suggests_its_broker_synonym() {
     let config = read("retention.ms=5\nsegment.ms=7").expect("valid");
     let messages: Vec<&str> = config.warnings.iter().map(|warning| &*warning.message).collect();
     assert_eq!(

@@ -53,7 +53,7 @@ fn durability_is_fsync_unless_topic_or_broker_say_otherwise() {
 }
 
 #[test]
-fn schemas_are_asked_for_only_where_a_topic_says_so() {
+fn schema_validation_is_off_unless_the_topic_enables_it() {
     let of = |overrides| TopicConfig::resolve(&node(""), &map(overrides)).schema_validation;
     assert_eq!(of(&[("keld.key.subject.name.strategy", "topic")]), None);
     let value = Some(SubjectNaming::Topic);
@@ -76,7 +76,7 @@ fn stored_overrides_that_are_not_valid_here_are_left_out() {
 }
 
 #[test]
-fn overrides_are_checked_in_kafkas_words() {
+fn invalid_overrides_are_rejected_with_kafkas_error_messages() {
     assert_eq!(check(&[("retention.ms", "-1"), ("cleanup.policy", "compact,delete")]), Ok(()));
     for (pairs, message) in [
         (&[("retention.mss", "1")][..], "Unknown topic config name: retention.mss"),

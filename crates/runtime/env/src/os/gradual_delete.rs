@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_file_has_no_name_and_loses_its_blocks() {
+    fn a_removed_file_is_unlinked_and_then_truncated() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let held = large_file(&path);
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_another_name_keeps_its_bytes() {
+    fn a_hard_linked_file_is_not_truncated() {
         let dir = tempfile::tempdir().unwrap();
         let (path, other) = (dir.path().join("file"), dir.path().join("other"));
         drop(large_file(&path));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_goes_with_all_that_is_in_it() {
+    fn a_directory_is_removed_recursively() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("partition");
         fs::create_dir_all(path.join("inner")).unwrap();

@@ -79,13 +79,13 @@ fn conformance(disk: &dyn Disk, root: &Path) {
 }
 
 #[test]
-fn the_real_disk_keeps_the_promises() {
+fn the_real_disk_passes_the_conformance_checks() {
     let root = tempfile::tempdir().unwrap();
     conformance(&OsDisk, root.path());
 }
 
 #[test]
-fn the_simulated_disk_keeps_the_promises() {
+fn the_simulated_disk_passes_the_conformance_checks() {
     let disk = SimDisk::new();
     disk.create_dir_all(Path::new("/data")).unwrap();
     conformance(&disk, Path::new("/data"));
@@ -126,7 +126,7 @@ fn power_loss_keeps_synced_bytes_and_tears_the_rest_at_sectors() {
 }
 
 #[test]
-fn power_loss_drops_names_that_were_not_synced() {
+fn power_loss_drops_unsynced_directory_entries() {
     let (disk, _file) = prepared();
     disk.open(Path::new("/d/new"), OpenMode::CreateNew).unwrap().sync_data().unwrap();
     disk.rename(Path::new("/d/log"), Path::new("/d/renamed")).unwrap();
@@ -165,7 +165,7 @@ fn every_prefix_of_a_recording_can_be_restarted() {
 }
 
 #[test]
-fn a_failed_sync_is_never_made_good() {
+fn a_later_sync_does_not_persist_the_writes_of_a_failed_sync() {
     let (disk, file) = prepared();
     write(&file, 0, b"gone");
     disk.inject(DiskFault {
@@ -219,7 +219,7 @@ fn the_real_volume_can_be_synced() {
 }
 
 #[test]
-fn a_full_disk_says_so_and_a_flipped_bit_survives_a_sync() {
+fn a_full_disk_returns_storage_full_and_a_flipped_bit_survives_power_loss() {
     let (disk, file) = prepared();
     disk.set_capacity(6);
     write(&file, 0, b"123456");

@@ -89,14 +89,14 @@ async fn conversation(env: Env, dir: PathBuf) {
 }
 
 #[test]
-fn the_real_network_keeps_the_promises() {
+fn the_real_network_passes_the_conformance_checks() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = OsRuntime::start(2, 2).unwrap();
     runtime.block_on(conversation(runtime.env(), dir.path().to_owned())).unwrap();
 }
 
 #[test]
-fn the_simulated_network_keeps_the_promises_and_repeats_itself() {
+fn the_simulated_network_passes_the_conformance_checks_and_is_deterministic() {
     let run = |seed| {
         let mut simulation = Simulation::new(seed);
         let process = simulation.process("one");
@@ -127,7 +127,7 @@ fn connected() -> (Simulation, [keld_env::sim::Process; 2], [Box<dyn Stream>; 2]
 }
 
 #[test]
-fn a_partition_holds_bytes_until_it_heals() {
+fn a_network_partition_delays_delivery_until_it_heals() {
     let (simulation, [client, server], [mut near, mut far]) = connected();
     simulation.net().partition("client", "server");
     simulation
@@ -154,7 +154,7 @@ fn a_partition_holds_bytes_until_it_heals() {
 }
 
 #[test]
-fn a_host_without_power_says_nothing_and_a_killed_one_closes() {
+fn power_loss_leaves_a_connection_hanging_and_a_kill_closes_it() {
     for power in [true, false] {
         let (simulation, [client, server], [mut near, far]) = connected();
         server.env().spawn.spawn(
@@ -209,7 +209,7 @@ async fn look_around(there: &mut Box<dyn Stream>, back: &mut Box<dyn Stream>) {
 }
 
 #[test]
-fn who_awaits_many_bytes_is_not_woken_for_each_crumb() {
+fn await_bytes_wakes_the_task_only_at_the_threshold_or_at_eof() {
     const AWAITED: usize = 10_000;
     let runtime = OsRuntime::start(1, 1).unwrap();
     let env = runtime.env();
@@ -251,7 +251,7 @@ fn who_awaits_many_bytes_is_not_woken_for_each_crumb() {
 }
 
 #[test]
-fn ports_are_given_to_one_asker_only() {
+fn free_port_never_returns_the_same_port_twice() {
     let ports: BTreeSet<u16> = (0..300).map(|_| free_port().unwrap()).collect();
     assert_eq!(ports.len(), 300);
 }

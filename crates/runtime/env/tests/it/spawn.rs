@@ -59,7 +59,7 @@ async fn conformance(env: Env) {
 }
 
 #[test]
-fn a_bell_ends_the_wait_of_another_thread() {
+fn ringing_a_bell_wakes_a_waiting_thread() {
     let runtime = OsRuntime::start(1, 1).unwrap();
     let bell = runtime.spawn().bell();
     let ringer = Arc::clone(&bell);
@@ -68,7 +68,7 @@ fn a_bell_ends_the_wait_of_another_thread() {
 }
 
 #[test]
-fn the_real_threads_and_clock_keep_the_promises() {
+fn the_real_threads_and_clock_pass_the_conformance_checks() {
     let runtime = OsRuntime::start(2, 3).unwrap();
     runtime.block_on(conformance(runtime.env())).unwrap();
 }
@@ -85,7 +85,7 @@ fn a_panic_in_blocking_work_ends_only_that_work() {
 }
 
 #[test]
-fn the_simulated_tasks_and_clock_keep_the_promises() {
+fn the_simulated_tasks_and_clock_pass_the_conformance_checks() {
     for seed in 0..50 {
         let mut simulation = Simulation::new(seed);
         let process = simulation.process("one");
@@ -136,7 +136,7 @@ fn the_order_in_which_tasks_are_woken_does_not_matter() {
 }
 
 #[test]
-fn a_stopped_process_does_nothing_until_it_goes_on_and_others_do_not_wait() {
+fn a_paused_process_runs_no_tasks_until_resumed_and_does_not_block_others() {
     let mut simulation = Simulation::new(10);
     let (one, other) = (simulation.process("one"), simulation.process("other"));
     let count = |process: &keld_env::sim::Process| {

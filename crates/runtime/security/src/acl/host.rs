@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_all_one_or_a_range() {
+    fn a_host_is_a_wildcard_an_address_or_a_cidr_range() {
         let has = |hosts: &str, address: &str| {
             HostRange::parse(hosts).unwrap().has(address.parse::<IpAddr>().unwrap().into())
         };
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_address_can_be_is_told() {
+    fn invalid_addresses_and_cidr_ranges_are_rejected() {
         for text in ["", "localhost", "10.0.0", "10.0.0.0/33", "::/129", "10.0.0.0/", "10.0.0.0/-1"]
         {
             assert_eq!(HostRange::parse(text), None, "{text}");

@@ -131,7 +131,7 @@ fn oracle(
 }
 
 #[test]
-fn compiled_rules_say_what_the_entries_say_one_by_one() {
+fn compiled_acls_match_a_naive_evaluation_of_each_acl() {
     for seed in 0..400 {
         let mut draw = Draw(seed);
         let acls: Vec<Acl> = (0..draw.below(14)).map(|_| acl(&mut draw)).collect();
@@ -166,7 +166,7 @@ fn compiled_rules_say_what_the_entries_say_one_by_one() {
 }
 
 #[test]
-fn the_right_to_some_topic_is_one_that_no_denial_covers() {
+fn authorizing_by_resource_type_needs_an_allow_acl_that_no_deny_acl_covers() {
     let write = |pattern, name: &str, permission| Acl {
         resource_type: ResourceType::Topic,
         pattern,
@@ -204,7 +204,7 @@ fn the_right_to_some_topic_is_one_that_no_denial_covers() {
 }
 
 #[test]
-fn before_the_entries_are_known_only_super_users_are_let_in() {
+fn only_super_users_are_authorized_before_acls_are_loaded() {
     let config = AuthorizerConfig {
         super_users: principals(&["User:admin", "User:CN=a,O=b"]),
         allows_without_acl: true,
@@ -225,7 +225,7 @@ fn before_the_entries_are_known_only_super_users_are_let_in() {
 }
 
 #[test]
-fn a_refusal_names_the_entry_that_denies() {
+fn a_denial_names_the_matching_deny_acl() {
     let entry = Acl {
         resource_type: ResourceType::Topic,
         pattern: PatternType::Prefixed,
@@ -247,7 +247,7 @@ fn a_refusal_names_the_entry_that_denies() {
 }
 
 #[test]
-fn filters_choose_by_every_part() {
+fn acl_filters_match_on_every_field() {
     let acl = |pattern, name: &str| Acl {
         resource_type: ResourceType::Topic,
         pattern,
@@ -286,7 +286,7 @@ fn filters_choose_by_every_part() {
 }
 
 #[test]
-fn entries_that_cannot_be_are_refused_in_kafkas_words() {
+fn invalid_acls_are_rejected_with_kafkas_error_messages() {
     let good = Acl {
         resource_type: ResourceType::Topic,
         pattern: PatternType::Literal,
@@ -315,7 +315,7 @@ fn entries_that_cannot_be_are_refused_in_kafkas_words() {
 }
 
 #[test]
-fn an_entry_that_gives_a_role_says_so() {
+fn an_acl_that_grants_a_role_is_recognized_and_displayed_as_one() {
     let given = Acl::giving("billing", "User:anna");
     assert_eq!(given.to_string(), "User:anna has the role billing");
     assert_eq!(given.role(), Some("billing"));

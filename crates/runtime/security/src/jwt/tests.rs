@@ -64,7 +64,7 @@ fn header() -> Value {
 }
 
 #[test]
-fn a_good_token_names_its_owner() {
+fn a_valid_token_yields_its_user_and_expiry() {
     let provider = Provider::new();
     let owner = provider.keys().check(&provider.token(&header(), &claims()), &rules(), NOW_MS);
     let (user, groups) = ("anna".to_owned(), Vec::new());
@@ -72,7 +72,7 @@ fn a_good_token_names_its_owner() {
 }
 
 #[test]
-fn groups_are_a_list_or_words_of_a_claim_or_of_one_within() {
+fn groups_are_read_from_array_space_separated_or_nested_claims() {
     let claims = json!({
         "groups": ["staff", "on call", 7], "scope": "read write", "realm": { "roles": ["a"] },
         "a.b": ["whole"], "a": { "b": ["inner"] },
@@ -90,7 +90,7 @@ fn groups_are_a_list_or_words_of_a_claim_or_of_one_within() {
 }
 
 #[test]
-fn a_token_that_says_anything_else_is_refused() {
+fn a_token_with_invalid_or_missing_claims_is_rejected() {
     let provider = Provider::new();
     let now = NOW_MS / 1000;
     for (name, value, message) in [
@@ -113,7 +113,7 @@ fn a_token_that_says_anything_else_is_refused() {
 }
 
 #[test]
-fn only_a_known_key_by_its_own_algorithm_signs() {
+fn a_token_must_be_signed_by_a_known_key_with_that_keys_algorithm() {
     let (provider, stranger) = (Provider::new(), Provider::new());
     let keys = provider.keys();
     let good = provider.token(&header(), &claims());

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_is_found_among_the_pairs() {
+    fn the_bearer_token_is_parsed_from_the_key_value_pairs() {
         let first = "n,,\x01auth=Bearer a.b.c\x01\x01";
         assert_eq!(parse(first), Some(("a.b.c", "")));
         let more = "n,a=anna,\x01traceId=1\x01auth=bearer  a.b.c\x01\x01";

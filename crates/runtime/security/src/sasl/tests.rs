@@ -70,7 +70,7 @@ fn scram(hash: ScramHash, user: &str, password: &str) -> ClientCredentials {
 }
 
 #[test]
-fn whoever_knows_the_password_is_let_in() {
+fn plain_and_scram_authenticate_with_the_correct_password() {
     let plain = |password: &str| {
         run(ClientCredentials::Plain { user: "anna".to_owned(), password: password.to_owned() })
     };
@@ -84,7 +84,7 @@ fn whoever_knows_the_password_is_let_in() {
 }
 
 #[test]
-fn a_delegation_token_lets_in_its_owner_and_is_no_user() {
+fn a_delegation_token_authenticates_as_its_owner_and_only_in_token_mode() {
     let hash = ScramHash::Sha256;
     let token = |user: &str, password: &str, is_token| {
         let (user, password) = (user.to_owned(), password.to_owned());
@@ -121,7 +121,7 @@ fn a_wrong_password_and_an_unknown_user_look_the_same() {
 }
 
 #[test]
-fn a_token_is_refused_with_a_status_that_the_client_confirms() {
+fn oauthbearer_accepts_a_valid_token_and_reports_invalid_token_otherwise() {
     let token = |token: &str| run(ClientCredentials::OAuthBearer { token: token.to_owned() });
     let proven = token("good").map(|proven| (proven.groups, proven.until_ms));
     assert_eq!(proven, Ok((vec!["staff".to_owned()], Some(7))));
@@ -131,7 +131,7 @@ fn a_token_is_refused_with_a_status_that_the_client_confirms() {
 }
 
 #[test]
-fn nobody_speaks_for_another() {
+fn an_authorization_id_other_than_the_user_is_rejected() {
     let mut exchange = Exchange::new(Mechanism::Plain);
     let denied = exchange.step(b"admin\0anna\0secret", &Known).expect_err("another's name");
     assert_eq!(denied.told.as_deref(), Some(scram::OTHER_AUTHORIZATION_ID));
@@ -142,7 +142,7 @@ fn nobody_speaks_for_another() {
 
 /// Checks the SCRAM implementation against the example exchange in RFC 7677, section 3.
 #[test]
-fn the_example_of_the_standard_comes_out() {
+fn scram_matches_the_rfc_7677_example() {
     struct Example;
     impl CredentialStore for Example {
         fn is_password(&self, _: &str, _: &str) -> bool {
@@ -180,7 +180,7 @@ fn the_example_of_the_standard_comes_out() {
 /// The server rejects a SCRAM client-final message that does not repeat the earlier messages'
 /// values, even if its proof is valid (CVE-2024-56128).
 #[test]
-fn the_last_message_must_repeat_what_the_first_ones_said() {
+fn scram_client_final_must_repeat_the_nonce_and_channel_binding() {
     let hash = ScramHash::Sha256;
     for (from, to) in [("r=client", "r=xclient"), ("r=client", "r="), ("c=biws", "c=eSws")] {
         let mut server = Exchange::new(Mechanism::Scram(hash));
@@ -194,7 +194,7 @@ fn the_last_message_must_repeat_what_the_first_ones_said() {
 }
 
 #[test]
-fn messages_that_make_no_sense_are_refused() {
+fn malformed_plain_and_scram_messages_are_rejected() {
     let plain = |message: &[u8]| {
         let denied = Exchange::new(Mechanism::Plain).step(message, &Known);
         denied.expect_err("nonsense").told.unwrap_or_default()

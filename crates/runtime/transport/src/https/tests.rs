@@ -69,7 +69,7 @@ fn one_connection_carries_responses_of_every_framing() {
 }
 
 #[test]
-fn a_request_is_repeated_only_if_a_reused_connection_fails() {
+fn a_request_is_retried_only_if_a_reused_connection_fails() {
     assert_eq!(exchange(&[&[OK, CLOSE], &[OK]], 2), vec![Ok("hello".to_owned()); 2]);
     let closed = "the server closed the connection before it responded".to_owned();
     assert_eq!(exchange(&[&[CLOSE], &[OK]], 1), [Err(closed)]);

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn library_errors_become_sentences() {
+    fn rustls_errors_have_readable_messages() {
         let text = |cause: PkiError| {
             let error = CertificateError::Other(rustls::OtherError(Arc::new(cause)));
             to_io_error(&error.into()).to_string()

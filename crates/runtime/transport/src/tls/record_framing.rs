@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_begun_until_its_last_byte() {
+    fn bytes_of_an_incomplete_record_are_counted_for_any_chunk_size() {
         let lengths = [1, 300, 0, 16_000];
         let mut stream = Vec::new();
         for length in lengths {

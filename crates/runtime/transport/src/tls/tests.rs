@@ -191,7 +191,7 @@ fn meet(server: SslOptions, client: SslOptions) -> Met {
 }
 
 #[test]
-fn both_sides_know_each_other_by_certificates() {
+fn mutual_tls_succeeds_and_yields_the_client_subject() {
     let authority = Authority::new("ours");
     let (node, anna) = (authority.identity("node", UNTIL_MS), authority.identity("anna", UNTIL_MS));
     let server = options(Some(&node), &authority.pem, ClientAuth::Required);
@@ -201,7 +201,7 @@ fn both_sides_know_each_other_by_certificates() {
 }
 
 #[test]
-fn what_does_not_fit_is_named_on_both_sides() {
+fn untrusted_missing_and_expired_certificates_fail_with_the_reason() {
     let (authority, other) = (Authority::new("ours"), Authority::new("another"));
     let node = authority.identity("node", UNTIL_MS);
     let server = |client_auth| options(Some(&node), &authority.pem, client_auth);
@@ -223,7 +223,7 @@ fn what_does_not_fit_is_named_on_both_sides() {
 }
 
 #[test]
-fn only_versions_that_both_sides_name_are_spoken() {
+fn the_handshake_needs_a_tls_version_that_both_sides_enable() {
     let authority = Authority::new("ours");
     let (node, anna) = (authority.identity("node", UNTIL_MS), authority.identity("anna", UNTIL_MS));
     let by = |identity: &str, versions: &str| SslOptions {
@@ -246,7 +246,7 @@ fn only_versions_that_both_sides_name_are_spoken() {
 }
 
 #[test]
-fn nobody_between_the_sides_talks_them_into_an_older_version() {
+fn a_tls_version_downgrade_is_rejected() {
     let authority = Authority::new("ours");
     let node = authority.identity("node", UNTIL_MS);
     let server = options(Some(&node), &authority.pem, ClientAuth::None);
@@ -283,7 +283,7 @@ fn a_connection_outlives_its_certificates_and_the_next_one_is_refused() {
 /// Tests a bulk transfer over TLS in both directions, from slices and from a file, to a slow
 /// reader.
 #[test]
-fn everything_arrives_once_and_in_order() {
+fn a_bulk_transfer_arrives_intact_in_both_directions() {
     let authority = Authority::new("ours");
     let node = authority.identity("node", UNTIL_MS);
     let content: Vec<u8> = (0..700_000_u32).map(|at| (at % 251) as u8).collect();
@@ -335,7 +335,7 @@ fn everything_arrives_once_and_in_order() {
 /// Tests that a key file may have a byte order mark and CRLF line endings, which Windows editors
 /// add.
 #[test]
-fn a_key_file_may_be_saved_by_any_editor() {
+fn a_pem_key_file_may_have_a_bom_crlf_or_leading_text() {
     let authority = Authority::new("ours");
     let mut simulation = Simulation::new(1);
     let env = simulation.process("node").env().clone();
@@ -353,7 +353,7 @@ fn a_key_file_may_be_saved_by_any_editor() {
 /// A keystore may be a directory with the key and certificate files, as in a mounted Kubernetes TLS
 /// secret.
 #[test]
-fn a_folder_may_have_the_key_and_the_certificates() {
+fn a_keystore_may_be_a_directory_with_key_and_certificate_files() {
     let authority = Authority::new("ours");
     let mut simulation = Simulation::new(1);
     let env = simulation.process("node").env().clone();
@@ -377,7 +377,7 @@ fn a_folder_may_have_the_key_and_the_certificates() {
 }
 
 #[test]
-fn options_without_a_usable_certificate_are_refused_by_name() {
+fn unusable_keystore_and_truststore_errors_name_the_option() {
     let mut simulation = Simulation::new(1);
     let env = simulation.process("node").env().clone();
     let (authority, other) = (Authority::new("ours"), Authority::new("another"));

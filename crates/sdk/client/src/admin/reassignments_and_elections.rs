@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_target_leaves_out_what_goes() {
+    fn the_target_excludes_replicas_being_removed() {
         let reassignment = Reassignment {
             replicas: broker_ids(&[4, 1, 2]),
             adding: broker_ids(&[4]),

@@ -40,7 +40,7 @@ fn shown(assignment: &BTreeMap<String, Vec<TopicPartition>>) -> Vec<String> {
 }
 
 #[test]
-fn blobs_have_the_java_clients_bytes() {
+fn subscription_encoding_matches_the_java_client_and_assignments_round_trip() {
     let mut sent = subscription(&["a"]);
     sent.owned.insert(tp("a", 1));
     sent.generation = 7;
@@ -71,7 +71,7 @@ fn blobs_have_the_java_clients_bytes() {
 
 proptest! {
     #[test]
-    fn any_blob_is_read_or_refused(bytes: Vec<u8>, version in 0u8..4) {
+    fn decoding_arbitrary_subscriptions_and_assignments_never_panics(bytes: Vec<u8>, version in 0u8..4) {
         let mut blob = vec![0, version];
         blob.extend_from_slice(&bytes);
         let blob = Bytes::from(blob);
@@ -96,14 +96,14 @@ fn static_members_come_first() {
 }
 
 #[test]
-fn round_robin_leaves_out_who_does_not_read() {
+fn round_robin_skips_members_not_subscribed_to_the_topic() {
     let members = members(&[("m1", &["a"]), ("m2", &["a", "b"])]);
     let assignment = Assignor::RoundRobin.assign(&members, &counts(&[("a", 3), ("b", 2)]));
     assert_eq!(shown(&assignment), ["m1: a-0 a-2", "m2: a-1 b-0 b-1"]);
 }
 
 #[test]
-fn a_new_member_gets_partitions_only_after_they_are_given_up() {
+fn cooperative_sticky_reassigns_partitions_only_after_they_are_revoked() {
     let counts = counts(&[("a", 4)]);
     let mut members = members(&[("m1", &["a"]), ("m2", &["a"])]);
     let old = members.entry("m1".to_owned()).or_default();
@@ -119,7 +119,7 @@ fn a_new_member_gets_partitions_only_after_they_are_given_up() {
 }
 
 #[test]
-fn claims_of_an_old_generation_do_not_count() {
+fn owned_partitions_from_an_older_generation_are_ignored() {
     let counts = counts(&[("a", 2)]);
     let mut members = members(&[("m1", &["a"]), ("m2", &["a"])]);
     for (member, generation) in [("m1", 1), ("m2", 2)] {
@@ -165,7 +165,7 @@ fn groups() -> impl Strategy<Value = (BTreeMap<String, Subscription>, BTreeMap<T
 }
 
 #[test]
-fn partitions_of_one_number_stay_together_and_move_little() {
+fn colocated_keeps_equal_partition_numbers_together_and_is_sticky() {
     let counts = counts(&[("a", 4), ("b", 4), ("c", 2)]);
     let mut group = members(&[]);
     let mut shared = |ids: &[&str], generation| {
@@ -192,7 +192,7 @@ fn partitions_of_one_number_stay_together_and_move_little() {
 
 proptest! {
     #[test]
-    fn every_partition_goes_to_one_member_that_reads_it(group in groups()) {
+    fn every_partition_is_assigned_to_exactly_one_subscribed_member(group in groups()) {
         let (members, counts) = group;
         let all = [algorithms::range, algorithms::round_robin, algorithms::sticky, algorithms::colocated];
         for assign in all {
@@ -211,7 +211,7 @@ proptest! {
     }
 
     #[test]
-    fn sticky_is_balanced_and_stays_when_nothing_changes(group in groups()) {
+    fn sticky_is_balanced_and_stable_when_nothing_changes(group in groups()) {
         let (mut members, counts) = group;
         let first = algorithms::sticky(&members, &counts);
         for (from, partitions) in &first {

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keytab_becomes_a_kerberos_login() {
+    fn a_keytab_becomes_a_gssapi_jaas_config() {
         let sasl = Sasl::kerberos_keytab("kafka", "web/host@HOME", "/etc/a \"b\".keytab");
         let settings = protection(None, Some(&sasl)).expect("valid settings");
         assert_eq!(settings.mechanism, "GSSAPI");

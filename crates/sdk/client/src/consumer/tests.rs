@@ -55,7 +55,7 @@ fn read(
 }
 
 #[test]
-fn aborted_transactions_are_left_out_only_when_asked() {
+fn aborted_transactions_are_skipped_only_with_read_committed() {
     let parts = [
         transactional(0, 1),
         transactional(1, 2),
@@ -78,7 +78,7 @@ fn aborted_transactions_are_left_out_only_when_asked() {
 }
 
 #[test]
-fn the_position_goes_over_gaps_and_stops_before_a_cut_batch() {
+fn the_position_skips_compaction_gaps_and_stops_before_a_partial_batch() {
     let mut sparse = builder(10, -1);
     for offset in [10, 13] {
         let record = Record {

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_batches_become_those_of_a_producer() {
+    fn stored_batches_are_rewritten_as_plain_produce_batches() {
         let producer = BatchProducer {
             id: ProducerId::new(5),
             epoch: ProducerEpoch::new(1),

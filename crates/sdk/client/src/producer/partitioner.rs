@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_own_vectors() {
+    fn murmur2_matches_kafka_test_vectors() {
         // From UtilsTest.testMurmur2 of Apache Kafka.
         for (key, hash) in [
             ("21", -973_932_308),
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_without_partitions_has_none_for_a_key() {
+    fn a_key_maps_to_its_hash_modulo_the_partition_count_if_nonzero() {
         assert_eq!(partition_for_key(b"k", 0), None);
         assert_eq!(partition_for_key(b"abc", 7), Some(PartitionIndex::new(479_470_107 % 7)));
     }

@@ -85,7 +85,7 @@ fn a_batch_waits_for_linger_or_until_it_is_full() {
 }
 
 #[test]
-fn nothing_passes_a_batch_that_waits_to_be_sent_again() {
+fn later_batches_do_not_overtake_a_batch_awaiting_retry() {
     let mut accumulator = Accumulator::new(&config());
     let ms = Duration::from_millis;
     for _ in 0..30 {
@@ -136,7 +136,7 @@ fn a_batch_that_overtook_another_keeps_its_sequence() {
 }
 
 #[test]
-fn a_closed_producer_takes_nothing() {
+fn a_closed_producer_rejects_new_records() {
     let mut accumulator = Accumulator::new(&config());
     append(&mut accumulator, 0);
     accumulator.close();
@@ -158,7 +158,7 @@ fn told(deliveries: Vec<Delivery>) -> Vec<Result<i64, String>> {
 }
 
 #[test]
-fn each_record_is_told_what_became_of_it() {
+fn each_record_gets_its_own_offset_or_error() {
     let mut accumulator = Accumulator::new(&ProducerConfig { batch_bytes: 9_999, ..config() });
     let send = |accumulator: &mut Accumulator| -> Vec<Delivery> {
         let one = |_| {

@@ -236,7 +236,7 @@ mod tests {
     use keld_types::{GroupId, PartitionIndex, TopicId};
 
     #[test]
-    fn a_session_tells_what_is_new_and_what_became_of_records() {
+    fn session_requests_carry_partition_changes_and_acknowledgements() {
         let place = |index| TopicIdPartition {
             topic_id: TopicId::ZERO,
             partition: PartitionIndex::new(index),

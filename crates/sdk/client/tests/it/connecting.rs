@@ -15,7 +15,7 @@ pub(crate) fn config() -> ClientConfig {
 }
 
 #[test]
-fn an_older_broker_is_asked_again_in_its_own_version() {
+fn api_versions_falls_back_to_the_version_of_an_older_broker() {
     for newest in [0, 2, 3] {
         let mut simulation = Simulation::new(7);
         let (broker, _process) = FakeBroker::start(&mut simulation, 1);
@@ -31,7 +31,7 @@ fn an_older_broker_is_asked_again_in_its_own_version() {
 }
 
 #[test]
-fn a_missing_broker_and_a_missing_topic_are_named() {
+fn errors_name_the_unreachable_broker_or_missing_topic() {
     let mut simulation = Simulation::new(1);
     let (_broker, _process) = FakeBroker::start(&mut simulation, 1);
     let process = simulation.process("client");
@@ -84,7 +84,7 @@ fn connect_to(answer: Option<Vec<u8>>) -> ClientError {
 }
 
 #[test]
-fn hostile_and_silent_servers_are_errors_in_time() {
+fn malformed_responses_and_timeouts_fail_the_connection_with_a_reason() {
     let huge = [&i32::MAX.to_be_bytes()[..], &[0; 8]].concat();
     for (answer, told) in [
         (None, "took longer than 1000 ms"),
@@ -119,7 +119,7 @@ impl io::Write for Logged {
 }
 
 #[test]
-fn silence_is_told_once_while_it_is_tried_on() {
+fn an_unresponsive_broker_is_logged_once_while_retrying() {
     tracing_subscriber::fmt().with_ansi(false).with_writer(|| Logged).init();
     for (is_listening, reason) in
         [(false, "cannot connect to broker:9092"), (true, "no response from broker:9092")]

@@ -67,7 +67,7 @@ async fn read(consumer: &mut Consumer, count: usize) -> Result<[Vec<i64>; 2], Cl
 }
 
 #[test]
-fn assigned_partitions_are_read_from_where_they_are_sought() {
+fn assigned_partitions_are_read_from_the_seek_position() {
     let (simulation, _broker, _server, process) = world(1, 30);
     let env = process.env().clone();
     simulation
@@ -97,7 +97,7 @@ fn assigned_partitions_are_read_from_where_they_are_sought() {
 }
 
 #[test]
-fn polls_hand_out_no_more_than_they_may() {
+fn poll_returns_at_most_max_poll_records() {
     let (simulation, _broker, _server, process) = world(2, 30);
     let env = process.env().clone();
     simulation
@@ -119,7 +119,7 @@ fn polls_hand_out_no_more_than_they_may() {
 }
 
 #[test]
-fn an_offset_that_is_gone_is_reset_or_an_error() {
+fn an_out_of_range_offset_is_reset_and_no_offset_without_reset_is_an_error() {
     let (simulation, broker, _server, process) = world(3, 30);
     for partition in 0..2 {
         let mut state = broker.state();
@@ -148,7 +148,7 @@ fn an_offset_that_is_gone_is_reset_or_an_error() {
 }
 
 #[test]
-fn a_group_member_commits_and_the_next_one_goes_on_there() {
+fn a_new_group_member_resumes_from_the_committed_offsets() {
     let (simulation, broker, _server, process) = world(4, 30);
     let env = process.env().clone();
     simulation
@@ -174,7 +174,7 @@ fn a_group_member_commits_and_the_next_one_goes_on_there() {
 }
 
 #[test]
-fn a_rebalance_revokes_and_assigns_and_an_eviction_loses() {
+fn a_rebalance_reports_revoked_partitions_and_an_eviction_reports_lost_ones() {
     let (simulation, broker, _server, process) = world(5, 30);
     let env = process.env().clone();
     let told = broker.clone();
@@ -206,7 +206,7 @@ fn a_rebalance_revokes_and_assigns_and_an_eviction_loses() {
 }
 
 #[test]
-fn a_consumer_that_is_not_polled_leaves() {
+fn a_consumer_leaves_the_group_after_max_poll_interval() {
     let (simulation, broker, _server, process) = world(6, 3);
     let env = process.env().clone();
     let events = simulation
@@ -229,7 +229,7 @@ fn a_consumer_that_is_not_polled_leaves() {
 }
 
 #[test]
-fn damage_is_an_error_after_what_came_before_it() {
+fn a_corrupt_batch_fails_the_poll_after_earlier_records_are_returned() {
     let (simulation, broker, _server, process) = world(7, 6);
     {
         let mut state = broker.state();
@@ -277,7 +277,7 @@ fn time_to_read(partitions: &'static [i32]) -> Duration {
 }
 
 #[test]
-fn a_busy_partition_is_read_as_fast_beside_a_quiet_one() {
+fn an_idle_partition_does_not_slow_down_a_busy_one() {
     let (alone, beside) = (time_to_read(&[0]), time_to_read(&[0, 1]));
     assert!(beside < alone * 2, "{beside:?} instead of {alone:?}");
 }
@@ -308,7 +308,7 @@ fn time_behind_a_held_fetch(wanted_anew: fn(&mut Consumer) -> Result<(), ClientE
 }
 
 #[test]
-fn a_partition_that_is_resumed_or_sought_is_read_at_once() {
+fn resume_and_seek_do_not_wait_for_a_pending_fetch() {
     let resumed = time_behind_a_held_fetch(|consumer| consumer.resume(&[tp(0)]));
     assert!(resumed < Duration::from_secs(1), "{resumed:?}");
     let sought = time_behind_a_held_fetch(|consumer| {
@@ -319,7 +319,7 @@ fn a_partition_that_is_resumed_or_sought_is_read_at_once() {
 }
 
 #[test]
-fn a_member_that_was_thrown_out_commits_nothing() {
+fn an_evicted_member_cannot_commit_offsets() {
     let (simulation, broker, _server, process) = world(10, 30);
     let env = process.env().clone();
     let told = broker.clone();
@@ -346,7 +346,7 @@ fn a_member_that_was_thrown_out_commits_nothing() {
 }
 
 #[test]
-fn a_member_that_is_thrown_out_while_it_joins_reads_on() {
+fn a_member_evicted_during_a_rejoin_gets_its_assignment_back() {
     let (simulation, broker, _server, process) = world(11, 30);
     let env = process.env().clone();
     let told = broker.clone();

@@ -51,7 +51,7 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<String> {
 }
 
 #[test]
-fn every_fault_is_survived_in_order_and_once() {
+fn records_are_written_once_and_in_order_despite_faults() {
     for seed in 0..30 {
         let mut simulation = Simulation::new(seed);
         let (broker, _process) = FakeBroker::start(&mut simulation, 1);
@@ -82,7 +82,7 @@ fn every_fault_is_survived_in_order_and_once() {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn the_simulation_is_deterministic_for_a_seed() {
     let run = || {
         let mut simulation = Simulation::new(5);
         let (broker, _process) = FakeBroker::start(&mut simulation, 1);
@@ -95,7 +95,7 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
-fn offsets_are_those_of_the_log_for_every_codec() {
+fn acknowledged_offsets_match_the_log_for_every_codec() {
     for codec in Compression::ALL {
         let mut simulation = Simulation::new(2);
         let (broker, _process) = FakeBroker::start(&mut simulation, 1);
@@ -148,7 +148,7 @@ fn a_batch_too_large_for_the_broker_is_split_and_a_record_too_large_fails_alone(
 }
 
 #[test]
-fn what_a_broker_refuses_for_good_fails_and_the_rest_goes_on() {
+fn a_non_retriable_error_fails_its_batch_and_later_batches_succeed() {
     let mut simulation = Simulation::new(6);
     let (broker, _process) = FakeBroker::start(&mut simulation, 1);
     broker.state().faults = [Fault::Refuse(ErrorCode::INVALID_RECORD)].into();
@@ -163,7 +163,7 @@ fn what_a_broker_refuses_for_good_fails_and_the_rest_goes_on() {
 }
 
 #[test]
-fn full_batches_that_nobody_flushes_go_once_there_is_a_producer_id_and_a_leader() {
+fn full_batches_are_sent_without_a_flush_once_producer_id_and_leader_are_known() {
     for is_leaderless in [false, true] {
         let mut simulation = Simulation::new(8);
         let (broker, _process) = FakeBroker::start(&mut simulation, 1);
@@ -224,7 +224,7 @@ fn a_batch_that_may_have_been_written_is_not_sent_under_another_producer_id() {
 }
 
 #[test]
-fn a_record_that_cannot_be_delivered_fails_in_time() {
+fn an_undeliverable_record_fails_with_a_delivery_timeout() {
     let mut simulation = Simulation::new(9);
     let (broker, _process) = FakeBroker::start(&mut simulation, 1);
     broker.state().faults = vec![Fault::Refuse(ErrorCode::NOT_ENOUGH_REPLICAS); 10_000].into();
@@ -240,7 +240,7 @@ fn a_record_that_cannot_be_delivered_fails_in_time() {
 }
 
 #[test]
-fn acks_zero_waits_for_nobody() {
+fn acks_zero_completes_without_an_offset() {
     let mut simulation = Simulation::new(10);
     let (broker, _process) = FakeBroker::start(&mut simulation, 1);
     let process = simulation.process("client");
@@ -258,7 +258,7 @@ fn acks_zero_waits_for_nobody() {
 }
 
 #[test]
-fn a_network_that_goes_and_comes_back_loses_nothing() {
+fn connection_resets_and_a_network_partition_lose_no_records() {
     let mut simulation = Simulation::new(11);
     let (broker, _process) = FakeBroker::start(&mut simulation, 3);
     let process = simulation.process("client");
@@ -311,7 +311,7 @@ fn a_network_that_goes_and_comes_back_loses_nothing() {
 /// a future that starts to open a connection and is then no longer polled must not block the others
 /// that need that connection.
 #[test]
-fn a_broker_that_is_killed_and_comes_back_is_found_again() {
+fn the_producer_reconnects_after_a_broker_restart_or_network_partition() {
     for seed in 0..40 {
         let mut simulation = Simulation::new(seed);
         let (broker, first) = FakeBroker::start(&mut simulation, 3);
@@ -360,7 +360,7 @@ fn a_broker_that_is_killed_and_comes_back_is_found_again() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_at_once() {
+fn invalid_configs_and_records_are_rejected_immediately() {
     let mut simulation = Simulation::new(12);
     let (_broker, _process) = FakeBroker::start(&mut simulation, 1);
     let process = simulation.process("client");
@@ -412,7 +412,7 @@ fn produce_through(faults: Vec<Fault>) -> (Duration, usize) {
 }
 
 #[test]
-fn a_batch_goes_to_the_leader_that_the_rejection_names_without_a_backoff() {
+fn a_leader_hint_redirects_the_batch_without_a_backoff() {
     let backoff = config().retry_backoff;
     let moved = Fault::NotLeader { leader_id: 2, leader_epoch: 5 };
     let behind = Fault::NotLeader { leader_id: 1, leader_epoch: 4 };

@@ -106,7 +106,7 @@ fn check(committed: &[usize], broker: &FakeBroker, context: &str) {
 }
 
 #[test]
-fn committed_transactions_are_there_once_and_others_nowhere() {
+fn under_faults_committed_records_appear_once_and_aborted_ones_never() {
     let mut spoilt = 0;
     for (level, seed) in LEVELS.into_iter().flat_map(|level| (0..25).map(move |seed| (level, seed)))
     {
@@ -144,7 +144,7 @@ fn committed_transactions_are_there_once_and_others_nowhere() {
 }
 
 #[test]
-fn without_faults_all_that_was_not_aborted_is_committed() {
+fn without_faults_every_transaction_commits_unless_explicitly_aborted() {
     for level in LEVELS {
         let (committed, broker) = run(level, 1, &[Vec::new(), Vec::new()], ten_transactions);
         assert_eq!(committed, [0, 1, 3, 4, 6, 7, 9], "level {level}");
@@ -182,7 +182,7 @@ fn the_older_of_two_producers_is_fenced() {
 }
 
 #[test]
-fn a_record_that_is_refused_spoils_its_transaction_only() {
+fn a_rejected_record_fails_only_its_own_transaction() {
     for level in LEVELS {
         let faults = [vec![Fault::Refuse(ErrorCode::INVALID_RECORD)], Vec::new()];
         let work = |env| async move {
@@ -207,7 +207,7 @@ fn a_record_that_is_refused_spoils_its_transaction_only() {
 }
 
 #[test]
-fn calls_out_of_turn_change_nothing() {
+fn calls_in_the_wrong_transaction_state_fail_without_side_effects() {
     let work = |env| async move {
         let client = Client::connect(env, config()).await.expect("there");
         let mut producer = start(&client).await.expect("the only one");

@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_and_answers_are_read_as_they_were_written() {
+    fn subscriptions_and_responses_round_trip() {
         for instruction in Instruction::ALL {
             let subscription = Subscription { instruction, hash: Some(7), key: "a".to_owned() };
             let bytes = encode(&subscription).expect("written");

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registry_that_does_not_answer_is_no_fault_of_the_record() {
+    fn an_unreachable_registry_is_a_transient_error() {
         let nowhere = Registered::avro("http://127.0.0.1:1", "a/b", r#""int""#);
         let error = nowhere.write("1", &mut Vec::new()).expect_err("nobody is there");
         assert!(error.is_transient() && error.to_string().contains("127.0.0.1:1"), "{error}");
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn basic_credentials_are_sent_and_a_denial_is_no_fault_of_the_record() {
+    fn basic_credentials_are_sent_and_an_authentication_failure_is_transient() {
         use keld_testkit::{Broker, NodeOptions, TestNode, free_port};
         let (sasl, http) = (free_port().expect("a port"), free_port().expect("a port"));
         let mut node = TestNode::formatted(Broker::Keld, NodeOptions::default()).expect("a node");
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn subjects_may_have_any_name() {
+    fn subject_names_are_percent_encoded() {
         assert_eq!(escaped("a/b c.Ü-1"), "a%2Fb%20c.%C3%9C-1");
     }
 }

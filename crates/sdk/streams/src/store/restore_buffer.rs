@@ -129,7 +129,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn the_last_change_of_each_key_comes_in_order_however_keys_begin() {
+    fn the_last_change_of_each_key_is_returned_sorted_despite_shared_prefixes() {
         let (mut run, mut model) = (RestoreBuffer::default(), BTreeMap::new());
         for time in 0..500_i64 {
             // Some keys share their first 16 bytes, and some differ only in trailing zeros.

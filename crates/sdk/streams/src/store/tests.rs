@@ -29,7 +29,7 @@ fn raw(bytes: &[u8]) -> Raw {
 }
 
 #[test]
-fn what_was_not_committed_can_be_taken_back() {
+fn uncommitted_changes_are_rolled_back() {
     let mut store = Store::new(StoreOptions::new(Kind::Buffer));
     put(&mut store, b"a", 1);
     put(&mut store, b"b", 2);
@@ -73,7 +73,7 @@ fn a_commit_gives_each_changed_key_once_and_drops_old_windows() {
 }
 
 #[test]
-fn windows_of_a_key_are_not_those_of_a_longer_one() {
+fn a_window_scan_excludes_keys_that_share_the_prefix() {
     let mut store = Store::new(StoreOptions::new(Kind::Windows { retention: 100 }).sorted());
     for key in [&b"a"[..], b"a\0\0\0\0\0\0\0\x05", b"", b"b"] {
         put(&mut store, &window_key(key, 5, 1), 5);
@@ -91,7 +91,7 @@ fn windows_of_a_key_are_not_those_of_a_longer_one() {
 }
 
 #[test]
-fn a_key_that_has_not_changed_for_long_is_forgotten() {
+fn a_key_expires_when_unchanged_for_the_retention_time() {
     let mut store = Store::new(StoreOptions::new(Kind::Keys { kept: Some(10) }));
     put(&mut store, b"a", 1);
     put(&mut store, b"b", 1);
@@ -133,7 +133,7 @@ impl Compared {
 }
 
 #[test]
-fn a_store_is_the_same_wherever_its_entries_are() {
+fn a_store_matches_the_model_with_entries_in_memory_or_on_disk() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut seed = 7_u64;
     let mut below = |bound: u64| {
@@ -214,7 +214,7 @@ fn with_keyspace(state_db: &StateDb, kind: Kind) -> Store {
 }
 
 #[test]
-fn what_is_restored_past_memory_keeps_its_order() {
+fn a_restore_that_spills_to_disk_keeps_the_last_value_of_each_key() {
     let folder = tempfile::tempdir().expect("a folder");
     let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
     let mut store = with_keyspace(&state_db, Kind::Keys { kept: Some(1_000_000) });
@@ -244,7 +244,7 @@ fn what_is_restored_past_memory_keeps_its_order() {
 }
 
 #[test]
-fn the_snapshot_of_a_quiet_store_is_dated_anew_now_and_then() {
+fn the_snapshot_timestamp_of_an_idle_store_is_renewed_periodically() {
     let folder = tempfile::tempdir().expect("a folder");
     let state_db = StateDb::open(&OsDisk, folder.path(), 1 << 20).expect("it opens");
     let mut store = with_keyspace(&state_db, Kind::Keys { kept: None });
@@ -261,7 +261,7 @@ fn the_snapshot_of_a_quiet_store_is_dated_anew_now_and_then() {
 }
 
 #[test]
-fn damaged_files_are_an_error_or_thrown_away() {
+fn corrupt_files_are_an_error_or_discarded() {
     let folder = tempfile::tempdir().expect("a folder");
     let kind = Kind::Keys { kept: None };
     let open =

@@ -53,7 +53,7 @@ fn updates(name: &str) -> Updates {
 /// cluster. The crash tests also run it in a child process, where it acts as one application
 /// instance.
 #[test]
-fn a_process_that_finds_no_cluster_says_so() {
+fn an_application_reports_an_unreachable_cluster() {
     let Ok(orders) = std::env::var(ORDERS) else {
         let nowhere = format!("127.0.0.1:{}", free_port().expect("a port"));
         let mut settings = Settings::new("classic", &nowhere).expect("an address");
@@ -91,7 +91,7 @@ impl Instance {
         let log = directory.join(format!("{name}-{}.txt", now_ms()));
         let child = Command::new(std::env::current_exe().expect("this test"))
             .args([
-                "crash_recovery::a_process_that_finds_no_cluster_says_so",
+                "crash_recovery::an_application_reports_an_unreachable_cluster",
                 "--exact",
                 "--nocapture",
             ])
@@ -207,13 +207,13 @@ fn count_all(bootstrap: String, rounds: u64, seed: u64, rounds_done: Arc<AtomicU
 }
 
 #[test]
-fn every_record_counts_once_though_processes_die_and_stand_still() {
+fn records_are_counted_exactly_once_despite_killed_and_paused_instances() {
     let node = start_node();
     count_all(node.bootstrap(), 6, seed(), Arc::default());
 }
 
 #[test]
-fn every_record_counts_once_though_leaders_die_too() {
+fn records_are_counted_exactly_once_when_leaders_are_also_killed() {
     let plan = ClusterPlan::keld(3)
         .with("transaction.state.log.replication.factor", "3")
         .with("transaction.state.log.min.isr", "2");

@@ -134,7 +134,7 @@ fn theirs(input: String) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn answers_are_those_of_kafka_streams() {
+fn output_matches_kafka_streams() {
     let mut random = Random(seed());
     let rounds = (0..ROUNDS).flat_map(|_| TOPOLOGIES);
     let cases: Vec<_> = rounds

@@ -144,7 +144,7 @@ impl Fixture {
 }
 
 #[test]
-fn a_cluster_gets_the_same_records_from_both() {
+fn output_matches_kafka_streams_on_a_real_broker() {
     let node = start_node();
     let mut random = Random(seed());
     let folder = tempfile::tempdir().expect("a folder");

@@ -41,7 +41,7 @@ fn has_read(application: &Application, count: u64) {
 }
 
 #[test]
-fn a_table_is_whole_after_a_crash_by_its_snapshot_and_the_tail_behind_it() {
+fn a_table_is_restored_after_a_crash_from_its_snapshot_and_the_log_tail() {
     let node = start_node();
     let folder = tempfile::tempdir().expect("a folder");
     let runtime = OsRuntime::start(1, 1).expect("threads");

@@ -63,7 +63,7 @@ fn orders<const SCHEMA: usize>() -> TestDriver {
 }
 
 #[test]
-fn stock_serializers_write_what_is_read_and_read_what_is_written() {
+fn schema_serdes_interoperate_with_confluent_serializers() {
     let options = NodeOptions::default().with("keld.registry.listeners", "http://127.0.0.1:0");
     let node = TestNode::started(Broker::Keld, options).expect("a node");
     let address = eventually("the node says where its registry is", || {

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::process::Command;
 
 #[test]
-fn the_shop_shows_its_reports() {
+fn the_shop_example_prints_its_reports() {
     let node = start_node();
     let folder = tempfile::tempdir().expect("a folder");
     let tests = std::env::current_exe().expect("this test");

@@ -104,7 +104,7 @@ pub(crate) fn until_there<T>(ask: impl Fn() -> Result<T, QueryError>) -> T {
 }
 
 #[test]
-fn state_is_on_disk_and_answers_whoever_asks() {
+fn state_is_restored_from_disk_and_queryable_from_any_instance() {
     let node = start_node();
     let folder = tempfile::tempdir().expect("a folder");
     let runtime = OsRuntime::start(1, 2).expect("threads");

@@ -69,12 +69,12 @@ async fn visit(client: &Client, visits: &[(i64, &'static str)]) {
 }
 
 #[test]
-fn tables_and_sums_are_there_for_the_next_process() {
+fn tables_and_aggregates_survive_a_restart() {
     keep(Broker::under_test());
 }
 
 #[test]
-fn tables_and_sums_are_there_for_the_next_process_on_apache_kafka() {
+fn tables_and_aggregates_survive_a_restart_on_apache_kafka() {
     keep(Broker::Kafka);
 }
 

@@ -49,7 +49,7 @@ impl Processor for Collecting {
 }
 
 #[test]
-fn a_processor_is_called_by_the_clock_on_the_wall_and_once_however_late() {
+fn wall_clock_punctuation_fires_once_for_missed_intervals() {
     let topology = Topology::new();
     topology.stream::<String, String>("in").process("last", Collecting).to("out");
     let mut driver = TestDriver::new(topology).expect("a good topology");
@@ -64,7 +64,7 @@ fn a_processor_is_called_by_the_clock_on_the_wall_and_once_however_late() {
 }
 
 #[test]
-fn a_record_that_is_refused_or_has_no_time_becomes_a_dead_letter() {
+fn a_failed_record_or_a_negative_timestamp_produces_a_dead_letter() {
     let topology = Topology::new();
     let seen: Arc<Mutex<Vec<String>>> = Arc::default();
     let notes = Arc::clone(&seen);
@@ -93,7 +93,7 @@ fn picky(text: &str) -> String {
 }
 
 #[test]
-fn a_panic_in_a_step_that_keeps_nothing_makes_a_dead_letter() {
+fn a_panic_in_a_stateless_operator_produces_a_dead_letter() {
     let topology = Topology::new();
     let texts = topology.stream::<String, String>("in");
     let [branch] = texts.branch(|_, text| usize::from(picky(text).is_empty()));
@@ -123,7 +123,7 @@ fn a_panic_in_a_step_that_keeps_nothing_makes_a_dead_letter() {
 }
 
 #[test]
-fn a_key_that_was_forgotten_begins_anew() {
+fn the_count_of_an_expired_key_restarts() {
     let topology = Topology::new();
     topology.stream::<String, String>("in").group_by_key().count("visitors").to("out");
     topology.forget_after("visitors", 10 * SECOND);
@@ -139,7 +139,7 @@ fn a_key_that_was_forgotten_begins_anew() {
 }
 
 #[test]
-fn the_picture_has_parts_steps_state_and_the_topic_between() {
+fn the_mermaid_diagram_shows_subtopologies_stores_and_repartition_topics() {
     let topology = Topology::new();
     topology.stream::<String, String>("in").group_by(|_, word| word.clone()).count("words");
     let picture = r#"flowchart TD

@@ -7,7 +7,7 @@ use keld_streams::{Application, ApplicationError, GroupProtocol, Settings, Topol
 use keld_types::TopicName;
 
 #[test]
-fn an_application_names_the_topic_that_was_deleted() {
+fn deleting_an_input_topic_stops_the_application_with_an_error_naming_it() {
     let node = start_node();
     let runtime = OsRuntime::start(1, 2).expect("threads");
     let (env, bootstrap) = (runtime.env(), node.bootstrap());

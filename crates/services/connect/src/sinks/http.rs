@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_fault_of_the_values_rejects_them() {
+    fn only_payload_errors_reject_records_and_other_failures_are_retried() {
         let judged = |status: u16| {
             classify(
                 &HttpResponse { status, body: b"no\r\nway".to_vec(), ..HttpResponse::default() },
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_values_stay_distinct() {
+    fn binary_values_are_base64_encoded() {
         let item = Item { value: Payload::Bytes(b"\x80"[..].into()), ..Item::default() };
         assert_eq!(value(&item), "base64:gA==");
     }

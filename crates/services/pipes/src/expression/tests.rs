@@ -43,7 +43,7 @@ fn arithmetic_is_exact() {
 }
 
 #[test]
-fn text_and_conditions() {
+fn string_functions_and_conditions_are_evaluated() {
     for (expression, expected) in [
         ("concat(upper(trim(.name)), ':', .count, .missing, key, .tags[0])", r#""ŁUKASZ:3ka""#),
         ("length(.name)", "7"),
@@ -61,7 +61,7 @@ fn text_and_conditions() {
 }
 
 #[test]
-fn a_record_that_does_not_fit_is_an_error() {
+fn invalid_operands_are_evaluation_errors() {
     for (expression, reason) in [
         ("1 / .zero", "division by zero"),
         (".name * 2", "`Łukasz ` is not a number"),
@@ -78,7 +78,7 @@ fn a_record_that_does_not_fit_is_an_error() {
 }
 
 #[test]
-fn mistakes_are_found_when_parsing() {
+fn invalid_expressions_are_rejected_at_parse_time() {
     for (text, reason) in [
         ("total = 1", "expected the field to set at `total = 1`"),
         (".a 1", "expected `=`"),

@@ -54,7 +54,7 @@ fn enumerated_values_are_case_insensitive() {
 }
 
 #[test]
-fn a_class_is_known_early_unless_a_step_may_raise_it() {
+fn the_class_is_known_before_transforms_unless_one_may_change_it() {
     let classes = Classes::default();
     for (more, expected) in [
         ("step.1=remove .a", Some("debug")),

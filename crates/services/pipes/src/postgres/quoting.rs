@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_may_already_have_quotes() {
+    fn quoting_accepts_already_quoted_identifiers() {
         for (name, expected) in [
             ("public.Order Lines", r#""public"."Order Lines""#),
             (r#"public."Order Lines""#, r#""public"."Order Lines""#),

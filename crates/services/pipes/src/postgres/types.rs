@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_any_year_and_bytes_come_back_as_they_were() {
+    fn dates_times_and_bytea_round_trip_including_extreme_years() {
         for (id, modifier, text, value) in [
             (DATE, -1, "9999-12-31", json!(2_932_896)),
             (DATE, -1, "0001-01-01", json!(-719_162)),

@@ -37,7 +37,7 @@ fn statements(items: &[Item]) -> Vec<String> {
 }
 
 #[test]
-fn changes_of_one_key_are_folded() {
+fn changes_to_the_same_key_are_merged() {
     let sql = statements(&[
         item(json!({ "id": 1 }), json!({ "note": "old", "day": 1 })),
         item(json!(1), json!({ "note": "it's" })),
@@ -83,7 +83,7 @@ fn across_partitions_a_key_change_parks_only_a_row_with_unchanged_values() {
 }
 
 #[test]
-fn a_new_table_has_the_best_known_types() {
+fn a_new_table_takes_column_types_from_the_source_schema_or_values() {
     let columns = |items: &[Item], source: &[Column]| {
         let columns = new_table::columns_for(items, source);
         let types: Vec<String> = columns.iter().map(|column| column.of.id.to_string()).collect();

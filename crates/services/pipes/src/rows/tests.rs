@@ -140,7 +140,7 @@ fn a_title_or_a_wrong_separator_does_not_merge_columns() {
 }
 
 #[test]
-fn a_paused_row_waits_until_it_has_all_columns() {
+fn an_unterminated_row_is_emitted_when_idle_only_if_it_has_all_columns() {
     let mut reader =
         RowReader::new(RowOptions::new(CSV, 1000), Encoding::Utf8, RowCheckpoint::start(0));
     let mut push = |text: &str, state| {

@@ -31,7 +31,7 @@ fn after(steps: &[&str]) -> Item {
 }
 
 #[test]
-fn each_step_does_what_it_says() {
+fn basic_transforms_produce_the_expected_record() {
     let changed = after(&[
         "filter .level = info and .attrs.user",
         "rename .attrs.user .who",
@@ -97,7 +97,7 @@ fn enrich_looks_up_the_key_in_a_topic() {
 }
 
 #[test]
-fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
+fn convert_serializes_by_schema_and_leaves_a_rejected_value_unchanged() {
     let text = r#"{"type":"record","name":"A","fields":[{"name":"n","type":"long"}]}"#;
     let schema = Schema::parse_stored(Format::Avro, text, &[]).expect("valid");
     let mut latest = customers();

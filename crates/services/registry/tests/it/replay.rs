@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_compacted_log_gives_the_same_state_and_no_id_twice(
+    fn replaying_a_compacted_log_gives_the_same_state_and_never_reuses_an_id(
         steps in prop::collection::vec((0_u8..14, 0_usize..3, 0_usize..12), 1..60),
         restarts in prop::collection::vec(any::<bool>(), 60),
     ) {

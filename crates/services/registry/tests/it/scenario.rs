@@ -64,7 +64,7 @@ impl Script for Registry {
 }
 
 #[test]
-fn calls_are_answered_as_the_scenarios_say() {
+fn responses_match_the_scenario_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     check(&folder, 8, || Registry(World::default()));
 }

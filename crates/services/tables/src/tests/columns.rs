@@ -71,7 +71,7 @@ fn the_unit_of_a_numeric_time_is_declared_or_inferred() {
 }
 
 #[test]
-fn a_time_with_nanoseconds_is_also_stored_in_other() {
+fn a_time_with_nanoseconds_is_also_stored_in_the_other_column() {
     let mut table = MemoryTable::new(declaring(&[("n", "time")]));
     let exact = r#"{"at":"1970-01-01T00:00:01.000001000Z","n":1798113600000001000}"#;
     let finer = r#"{"at":"1970-01-01T00:00:01.0000011Z","n":1798113600000001001,"s":{"l":["1970-01-01T00:00:00.000000001Z"]}}"#;
@@ -218,7 +218,7 @@ fn each_partition_gets_a_file_whose_bounds_cover_its_values() {
 }
 
 #[test]
-fn names_that_would_make_the_schema_invalid_go_to_other() {
+fn fields_whose_names_would_make_the_schema_invalid_go_to_the_other_column() {
     let partitioning = Some((TimeTransform::Day, "_time".to_owned()));
     let mut table = MemoryTable::new(ColumnRules { partitioning, ..rules(Mode::Append) });
     table.append(&[r#"{"a.b":1,"l.element":1,"é":1}"#]);

@@ -143,7 +143,7 @@ fn small_commits_neither_rewrite_a_large_file_nor_pile_up_delete_files() {
 }
 
 #[test]
-fn records_that_are_no_changes_are_refused_and_unknown_values_are_marked() {
+fn invalid_change_records_are_rejected_and_unavailable_values_are_marked() {
     let mut table = MemoryTable::new(rules(Mode::Upsert));
     let keyed = |key: &'static str, value: &str| Record { key: Some(key.into()), ..record(value) };
     let errors = table.write([

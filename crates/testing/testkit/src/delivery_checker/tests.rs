@@ -50,12 +50,12 @@ fn live() -> String {
 }
 
 #[test]
-fn a_good_history_has_no_fault() {
+fn a_valid_history_has_no_violations() {
     assert_eq!(good().violations(), []);
 }
 
 #[test]
-fn a_record_whose_fate_is_unknown_may_be_missing() {
+fn an_unacknowledged_record_may_be_missing() {
     assert_eq!(found(|records| records.truncate(7)), []);
 }
 
@@ -85,7 +85,7 @@ fn a_record_acknowledged_without_its_offset_may_be_anywhere_but_must_be_there() 
 }
 
 #[test]
-fn everything_lost_is_found() {
+fn the_loss_of_all_records_is_found() {
     assert_eq!(found(Vec::clear).len(), 7);
 }
 
@@ -165,7 +165,7 @@ fn records_of_two_producers_may_be_in_any_order() {
 }
 
 #[test]
-fn invented_records_are_found() {
+fn records_that_were_never_produced_are_found() {
     for value in ["", "a", "a 0", "a 0 x", "a 0 -1", "a 0 4 padding", "c 0 0", "a 1 0 padding"] {
         let record = received(8, value);
         let violations = found(|records| records.push(record.clone()));
@@ -175,7 +175,7 @@ fn invented_records_are_found() {
 }
 
 #[test]
-fn a_record_in_the_wrong_partition_is_invented() {
+fn a_record_in_the_wrong_partition_counts_as_never_produced() {
     let mut history = good();
     history.sent.insert(Sender::new("a", 1), 4);
     for reading in &mut history.readings {
@@ -187,7 +187,7 @@ fn a_record_in_the_wrong_partition_is_invented() {
 }
 
 #[test]
-fn a_record_in_the_place_of_another_is_found() {
+fn an_overwritten_record_is_found() {
     let violations = found(|records| records[3].value = "nobody sent this".to_owned());
     let invented = received(3, "nobody sent this");
     let invented = Violation::Invented { reader: live(), record: invented };
@@ -206,7 +206,7 @@ fn a_record_at_another_offset_is_found() {
 }
 
 #[test]
-fn readers_that_disagree_are_found() {
+fn consumers_that_disagree_are_found() {
     let disagreement = |offset| Violation::Disagreement {
         readers: [live(), "last".to_owned()],
         partition: 0,
@@ -239,7 +239,7 @@ fn an_offset_that_is_acknowledged_twice_is_found() {
 }
 
 #[test]
-fn the_longest_silence_is_the_longest_time_between_two_acknowledgements() {
+fn the_longest_gap_between_acknowledgements_is_measured() {
     let mut history = good();
     assert_eq!(history.longest_silence().unwrap().length_ms, 10);
     history.acknowledged[4].at_ms = 1500;

@@ -33,14 +33,14 @@ fn exchange(stream: &mut TcpStream) -> std::io::Result<[u8; 4]> {
 }
 
 #[test]
-fn bytes_pass_and_the_maker_is_known() {
+fn bytes_are_forwarded_and_the_connecting_node_is_identified() {
     let (network, _proxy, mut stream) = connected();
     assert_eq!(&exchange(&mut stream).unwrap(), b"ping");
     assert_eq!(network.connections(), BTreeMap::from([((1, 2), 1)]));
 }
 
 #[test]
-fn either_direction_can_be_cut_and_goes_on_where_it_was() {
+fn either_direction_can_be_blocked_and_resumes_without_loss() {
     for cut in [(1, 2), (2, 1)] {
         let (network, _proxy, mut stream) = connected();
         assert_eq!(&exchange(&mut stream).unwrap(), b"ping");
@@ -77,7 +77,7 @@ fn connections_are_reset() {
 }
 
 #[test]
-fn who_asks_a_node_that_does_not_run_is_reset() {
+fn a_request_to_a_stopped_node_gets_a_connection_reset() {
     let proxy = Proxy::listen(&Network::default(), 2).unwrap();
     let mut stream = TcpStream::connect(("127.0.0.1", proxy.port())).unwrap();
     stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();

@@ -26,7 +26,7 @@ fn acl(node: &TestNode, words: &[&str]) -> String {
 }
 
 #[test]
-fn stock_clients_are_let_in_and_refused() {
+fn acls_allow_and_deny_stock_clients() {
     let options = NodeOptions::default()
         .dedicated()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")

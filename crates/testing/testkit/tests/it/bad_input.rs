@@ -64,7 +64,7 @@ fn works(node: &TestNode) {
 /// Tests that a connection's memory use is bounded by the bytes that the client has sent, not by
 /// the lengths and counts that its requests announce.
 #[test]
-fn announced_lengths_and_counts_reserve_nothing() {
+fn declared_lengths_and_counts_do_not_allocate_memory() {
     let node = keld(NodeOptions::default());
     let before = resident_kib(&node);
     let mut open = Vec::new();
@@ -161,7 +161,7 @@ fn a_directory_that_is_not_formatted_is_refused() {
 }
 
 #[test]
-fn a_port_in_use_is_named() {
+fn the_startup_error_names_the_port_in_use() {
     let node = keld(NodeOptions::default());
     let other = TestNode::formatted(Broker::Keld, NodeOptions::default())
         .unwrap_or_else(|error| panic!("{error:#}"));
@@ -174,7 +174,7 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
-fn misspelt_words_get_the_nearest_as_a_hint() {
+fn misspelled_commands_and_options_get_a_suggestion() {
     assert!(refused(&["strat", "x"]).contains("`start`"));
     assert!(refused(&["topic", "lits"]).contains("list"));
     assert!(refused(&["start", "x.properties", "--overide", "a=b"]).contains("--override"));
@@ -189,7 +189,7 @@ fn misspelt_words_get_the_nearest_as_a_hint() {
 }
 
 #[test]
-fn unreadable_files_are_named() {
+fn the_startup_error_names_the_unreadable_file() {
     assert!(refused(&["start", "no-such.properties"]).contains("no-such.properties"));
     let mut node = keld(NodeOptions::default());
     node.stop().expect("a clean stop");
@@ -208,7 +208,7 @@ fn unreadable_files_are_named() {
 
 /// An invalid value in `server.properties` stops startup with an error that names the option.
 #[test]
-fn invalid_values_are_refused_by_name() {
+fn the_startup_error_names_the_option_with_an_invalid_value() {
     for (key, value) in [
         ("num.partitions", "many"),
         ("log.retention.ms", "soon"),

@@ -214,7 +214,7 @@ fn compacted(broker: Broker, seed: u64) -> (TestNode, String, Vec<Value>, Writte
 }
 
 #[test]
-fn the_same_log_compacted_by_kafka_and_by_keld_reads_equal() {
+fn kafka_and_keld_compact_the_same_log_to_the_same_records() {
     let (mut kafka, topic, by_kafka, written) = compacted(Broker::Kafka, 7);
     let (mut keld, _, by_keld, _) = compacted(Broker::under_test(), 7);
     let offsets = |found: &[Value]| -> Vec<Value> {

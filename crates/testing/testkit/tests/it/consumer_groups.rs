@@ -226,7 +226,7 @@ impl Group {
 }
 
 #[test]
-fn members_come_leave_and_die() {
+fn the_group_rebalances_when_members_join_leave_or_crash() {
     let (mut group, writer) = Group::new(6);
     let b = group.node.bootstrap();
     let [mut java, mut mortal] = [start(Client::Java, &b), start(Client::Java, &b)];
@@ -284,7 +284,7 @@ fn clients_of_other_libraries_share_a_group() {
 
 /// Migrates the members from the classic protocol to the consumer protocol and back.
 #[test]
-fn group_changes_its_protocol_while_it_reads() {
+fn a_group_migrates_to_the_consumer_protocol_and_back_while_consuming() {
     let (group, writer) = Group::new(6);
     let b = group.node.bootstrap();
     let (mut java, mut python) = (start(Client::Java, &b), start(Client::ConfluentPython, &b));

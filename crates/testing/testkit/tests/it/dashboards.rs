@@ -80,7 +80,7 @@ fn names(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_dashboards_of_kafka_and_our_own_find_their_series() {
+fn metrics_used_by_kafka_and_keld_dashboards_are_exported() {
     let node = TestNode::keld().expect("a node");
     let (bootstrap, address) = (node.bootstrap(), http(&node));
     keld(&bootstrap, &["topic", "create", "orders", "-p", "2"], "");
@@ -150,7 +150,7 @@ fn the_dashboards_of_kafka_and_our_own_find_their_series() {
 }
 
 #[test]
-fn alerts_fire_when_they_should() {
+fn prometheus_alert_rules_pass_their_promtool_tests() {
     let promtool = setup::promtool().expect("promtool");
     let folder = setup::tests_directory().join("../packaging/prometheus");
     let output = Command::new(promtool)

@@ -36,7 +36,7 @@ const ADMIN_REQUESTS_MIN: usize = 450;
 const DIFFERENCES: &str = include_str!("differential/differences.txt");
 
 #[test]
-fn keld_answers_as_kafka_does() {
+fn responses_match_kafka() {
     let mut pair = Pair::start(&[], [Layout::Combined; 2], DIFFERENCES);
     topics::run(&mut pair);
     records::run(&mut pair);
@@ -55,20 +55,20 @@ fn keld_answers_as_kafka_does() {
 
 /// Repeats the requests for topics, configuration and administration with dedicated controllers.
 #[test]
-fn keld_is_administered_as_kafka_is_with_a_dedicated_controller() {
+fn admin_responses_match_kafka_with_a_dedicated_controller() {
     let mut pair = Pair::start(&[], [Layout::Dedicated; 2], DIFFERENCES);
     topics::run(&mut pair);
     migration_compatibility::create_records_topic(&mut pair);
     configs::run(&mut pair);
     admin::run(&mut pair);
-    // `keld_answers_as_kafka_does` checks that every listed difference occurs.
+    // `responses_match_kafka` checks that every listed difference occurs.
     check(&Report { unused: Vec::new(), ..pair.finish() }, ADMIN_REQUESTS_MIN);
 }
 
 /// Compares responses to a client with limited ACLs, and to clients that fail authentication. Keld
 /// has a dedicated controller here.
 #[test]
-fn keld_refuses_as_kafka_does() {
+fn authorization_and_authentication_failures_match_kafka() {
     let settings = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),

@@ -55,7 +55,7 @@ pub(crate) fn coordinator(cluster: &TestCluster, key_type: i8, key: &str) -> i32
 }
 
 #[test]
-fn kafkas_copier_copies_exactly_while_its_coordinators_die() {
+fn transactional_message_copier_is_exactly_once_despite_killed_coordinators() {
     const PARTITIONS: i32 = 2;
     let plan = ClusterPlan::keld(3)
         .with("transaction.state.log.replication.factor", "3")
@@ -173,7 +173,7 @@ fn count_though_killed(run: impl Fn([&str; 4]) -> Program) {
 }
 
 #[test]
-fn streams_counts_exactly_though_it_is_killed() {
+fn kafka_streams_counts_exactly_once_despite_being_killed() {
     let name = unique("word-count");
     count_though_killed(|[bootstrap, words, counts, state]| {
         program("WordCount", &[bootstrap, &name, words, counts, state])
@@ -181,7 +181,7 @@ fn streams_counts_exactly_though_it_is_killed() {
 }
 
 #[test]
-fn the_smoke_test_of_streams_passes() {
+fn the_kafka_streams_smoke_test_passes() {
     let node = TestNode::under_test().expect("a node");
     let mut driver = start(Client::FranzGo, &node.bootstrap());
     for topic in ["in-article", "in-comment", "out-augmented-article", "out-augmented-comment"] {
@@ -195,7 +195,7 @@ fn the_smoke_test_of_streams_passes() {
 }
 
 #[test]
-fn flink_counts_exactly_from_its_checkpoints() {
+fn flink_counts_exactly_once_when_restored_from_checkpoints() {
     count_though_killed(|[bootstrap, words, counts, state]| {
         let statements = [
             format!(
@@ -239,7 +239,7 @@ fn put(port: u16, path: &str, body: &Value) -> io::Result<u16> {
 }
 
 #[test]
-fn connect_and_mirrormaker_copy_exactly_though_they_are_killed() {
+fn connect_and_mirrormaker_copy_exactly_once_despite_being_killed() {
     let [source, target] = [(); 2].map(|()| TestNode::under_test().expect("a node"));
     let mut at_source = start(Client::FranzGo, &source.bootstrap());
     let mut at_target = start(Client::FranzGo, &target.bootstrap());

@@ -178,7 +178,7 @@ impl CredentialStore for Known {
 }
 
 #[test]
-fn logins() {
+fn sasl_messages() {
     let hash = ScramHash::Sha256;
     let iterations = NonZeroU32::new(ITERATIONS_MIN).expect("some");
     let salted = hash.salted_password("secret", b"salt", iterations);
@@ -273,7 +273,7 @@ fn unsealed(store: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn stores_of_keys() {
+fn pkcs12_and_jks_keystores() {
     let read = |bytes: &[u8]| pkcs12::read(bytes, "secret", None).is_ok();
     // Fewer cases, since each hashes its password up to 30,000 times.
     fuzz_times(dear_cases().div_ceil(20), "PKCS12", &STORES.map(<[u8]>::to_vec), read);
@@ -285,7 +285,7 @@ fn stores_of_keys() {
 }
 
 #[test]
-fn a_store_that_asks_for_too_many_iterations_is_refused_without_them() {
+fn a_pkcs12_keystore_with_too_many_kdf_iterations_is_rejected() {
     // The MAC's iteration count comes last. Without the MAC, those of the key and the certificates
     // are read.
     for (store, wanted) in [(STORES[0].to_vec(), 1), (unsealed(STORES[0]), 2)] {
@@ -314,7 +314,7 @@ fn a_store_that_asks_for_too_many_iterations_is_refused_without_them() {
 }
 
 #[test]
-fn files_of_people() {
+fn jaas_configs_principal_mapping_rules_and_properties() {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a b\" \
                  password='c' user_d=e /* f */ ; // g";
     fuzz("logins of Java", &[login.into()], |bytes| {
@@ -339,7 +339,7 @@ fn files_of_people() {
 }
 
 #[test]
-fn records_of_coordinators() {
+fn group_and_transaction_coordinator_records() {
     let records = coordinator_records();
     let (keys, values): (Vec<_>, Vec<_>) = records.into_iter().unzip();
     let bytes = |all: Vec<Option<Bytes>>| -> Vec<Vec<u8>> {

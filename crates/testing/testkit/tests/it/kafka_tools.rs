@@ -324,7 +324,7 @@ fn without_sizes(line: &str) -> String {
 }
 
 #[test]
-fn kafkas_tools_say_the_same() {
+fn kafka_tools_give_the_same_output_against_keld_and_kafka() {
     let (kafka, theirs) = run(Broker::Kafka);
     everyday_tasks(&kafka);
     drop(kafka);

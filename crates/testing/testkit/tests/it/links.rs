@@ -147,7 +147,7 @@ fn manual() -> Vec<String> {
 }
 
 #[test]
-fn kafka_is_left_for_keld_by_the_lines_of_the_manual() {
+fn the_documented_commands_migrate_from_kafka_to_keld() {
     let kafka = TestNode::kafka().unwrap_or_else(|error| panic!("start: {error:#}"));
     let keld = alone("bW92ZWRoZXJlLWtlbGQtMQ");
     let mut there = start(Client::Java, &kafka.bootstrap());
@@ -221,7 +221,7 @@ fn kafka_is_left_for_keld_by_the_lines_of_the_manual() {
 }
 
 #[test]
-fn a_cluster_takes_over_under_load_and_gives_back() {
+fn a_linked_cluster_fails_over_under_load_and_fails_back() {
     let (mut west, east) = (alone("d2VzdC13ZXN0LXdlc3QtMQ"), alone("ZWFzdC1lYXN0LWVhc3QtMQ"));
     let topic = unique("orders");
     let mut at_west = start(Client::FranzGo, &west.bootstrap());

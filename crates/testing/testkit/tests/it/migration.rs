@@ -22,7 +22,7 @@ enum End {
 }
 
 #[test]
-fn keld_takes_over_what_kafka_left_and_gives_it_back() {
+fn data_migrates_from_kafka_to_keld_and_back_after_a_clean_shutdown() {
     move_from(Broker::Kafka, End::Stopped);
 }
 
@@ -32,7 +32,7 @@ fn keld_takes_over_from_a_killed_older_kafka_under_load() {
 }
 
 #[test]
-fn kafka_takes_over_what_keld_left_and_gives_it_back() {
+fn data_migrates_from_keld_to_kafka_and_back_after_a_clean_shutdown() {
     move_from(Broker::Keld, End::Stopped);
 }
 
@@ -241,7 +241,7 @@ fn change(driver: &mut Driver, world: &mut World) {
 
 /// Idempotent producer state survives the migration, so a resent batch is detected as a duplicate.
 #[test]
-fn producers_are_known_after_the_move() {
+fn idempotent_producer_state_survives_the_migration() {
     for (first, second) in
         [(Broker::Kafka, Broker::under_test()), (Broker::under_test(), Broker::Kafka)]
     {
@@ -274,7 +274,7 @@ fn producers_are_known_after_the_move() {
 
 /// Kafka and Keld each start on a directory that the other formatted.
 #[test]
-fn either_program_starts_on_what_the_other_formatted() {
+fn keld_and_kafka_start_on_a_directory_formatted_by_the_other() {
     for (first, second) in
         [(Broker::Kafka, Broker::under_test()), (Broker::under_test(), Broker::Kafka)]
     {

@@ -65,7 +65,7 @@ fn members_of_different_clients_share_a_group() {
 
 /// Cooperative rebalancing: members that use different clients share the partitions evenly.
 #[test]
-fn cooperative_members_hand_over_partitions_one_by_one() {
+fn cooperative_members_of_different_clients_split_the_partitions() {
     let clients = [Client::Java, Client::ConfluentPython, Client::FranzGo, Client::JavaOlder];
     for pair in clients.windows(2).filter(|pair| pair[0] != Client::FranzGo) {
         let node = node();
@@ -97,7 +97,7 @@ fn cooperative_members_hand_over_partitions_one_by_one() {
 }
 
 #[test]
-fn a_group_that_does_not_get_on_is_explained() {
+fn group_explain_reports_why_a_group_makes_no_progress() {
     let node = node();
     let mut driver = start(Client::FranzGo, &node.bootstrap());
     let (topic, group) = (unique("explained"), unique("explained"));

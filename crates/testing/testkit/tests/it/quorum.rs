@@ -267,7 +267,7 @@ fn last_lines(output: &str) -> String {
 }
 
 #[test]
-fn three_keld_controllers_outlive_their_leader() {
+fn three_keld_controllers_survive_leader_failures() {
     let mut quorum = Quorum::started([Broker::Keld; 3]);
     let first = quorum.leader();
     quorum.decide("111111");
@@ -343,7 +343,7 @@ fn one_keld_and_two_kafka_controllers_lead_in_turn() {
 /// Replaces the Kafka voters of a mixed quorum with Keld, committing a change at each step. All
 /// changes must survive, and the voters' logs must be identical.
 #[test]
-fn kafkas_voters_are_replaced_one_by_one_by_kelds() {
+fn kafka_voters_are_replaced_one_by_one_with_keld_voters() {
     let kinds = [Broker::Keld, Broker::Kafka, Broker::Kafka];
     let mut quorum = Quorum::dynamic(kinds, &[Broker::Keld, Broker::Keld]);
     each_kind_leads(&mut quorum, kinds);

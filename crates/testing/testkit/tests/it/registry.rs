@@ -70,7 +70,7 @@ fn has_own_protobuf_framing(serializer: Serializer) -> bool {
 }
 
 #[test]
-fn stock_serializers_read_what_each_of_them_writes() {
+fn stock_serializers_read_each_others_output() {
     let node = node_with_registry();
     let url = format!("http://{}", registry(&node));
     let avro = json!({ "type": "record", "name": "Order", "namespace": "shop", "fields": [
@@ -143,7 +143,7 @@ fn stock_serializers_read_what_each_of_them_writes() {
 }
 
 #[test]
-fn schemas_are_there_after_a_restart_and_deleted_ones_are_not() {
+fn schemas_and_schema_deletions_survive_a_restart() {
     let mut node = node_with_registry();
     let at = registry(&node);
     let schema = |text: &str| json!({ "schema": format!("\"{text}\"") });
@@ -225,7 +225,7 @@ fn register_all(
 }
 
 #[test]
-fn no_id_is_given_twice_while_writers_race_and_leaders_die() {
+fn schema_ids_stay_unique_under_concurrent_writers_and_leader_kills() {
     let plan = ClusterPlan::keld(3).with(LISTENERS, "http://127.0.0.1:0");
     let mut cluster = TestCluster::start(plan).expect("a cluster");
     let registries: Vec<String> = (1..=3).map(|id| registry(cluster.node(id))).collect();
@@ -283,7 +283,7 @@ fn no_id_is_given_twice_while_writers_race_and_leaders_die() {
 }
 
 #[test]
-fn the_first_lines_of_the_page_about_schemas_work() {
+fn the_first_example_in_the_schema_docs_works() {
     let page = include_str!("../../../../../docs/schemas.md");
     let lines = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
     let node = TestNode::keld().expect("a node");

@@ -777,7 +777,7 @@ fn report(name: &str, line: &str, kafka: &ToolOutput, keld: &ToolOutput) -> Stri
 }
 
 #[test]
-fn the_scripts_say_what_kafkas_say() {
+fn script_output_matches_kafka() {
     // `kafka_tools.rs` administers a combined node.
     let options = NodeOptions::default()
         .dedicated()
@@ -860,7 +860,7 @@ fn the_scripts_say_what_kafkas_say() {
 /// Tests that Keld's log dump tool prints the same as Kafka's, for every partition file that a node
 /// wrote and for files with every record type.
 #[test]
-fn the_dump_of_every_file_is_kafkas() {
+fn dump_log_output_matches_kafka_for_every_file() {
     let mut node = TestNode::started(Broker::under_test(), NodeOptions::default())
         .unwrap_or_else(|error| panic!("start the node: {error:#}"));
     let folder = node.directory().join("scripts");

@@ -71,7 +71,7 @@ fn transacts(driver: &mut Driver, place: &SecuredNode) {
 /// Tests all client libraries in parallel against one node that has a listener for every
 /// authentication method. They use valid credentials first, and then invalid ones.
 #[test]
-fn stock_clients_get_in_by_every_mechanism_and_not_without() {
+fn stock_clients_authenticate_with_every_mechanism_and_bad_credentials_fail() {
     let place = SecuredNode::start();
     thread::scope(|scope| {
         for client in CLIENTS {
@@ -111,7 +111,7 @@ fn stock_clients_get_in_by_every_mechanism_and_not_without() {
 }
 
 #[test]
-fn without_listeners_nobody_is_served_unless_that_is_asked_for() {
+fn starting_without_configured_listeners_requires_the_insecure_flag() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("server.properties");
     let data = folder.path().join("data").display().to_string();

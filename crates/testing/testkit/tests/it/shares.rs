@@ -110,7 +110,7 @@ fn members_accept_release_reject_and_renew() {
 }
 
 #[test]
-fn what_a_member_does_not_finish_goes_to_another() {
+fn unacknowledged_records_are_redelivered_to_another_member() {
     let mut node = node();
     let mut driver = members_of(&node);
     let configs = json!({
@@ -173,7 +173,7 @@ fn keld(words: &[&str]) -> String {
 }
 
 #[test]
-fn own_tools_are_members_too() {
+fn keld_cli_tools_consume_from_and_reset_share_groups() {
     let node = node();
     let mut driver = members_of(&node);
     let (topic, group) = queue(&mut driver, 5, json!({}));
@@ -207,7 +207,7 @@ fn own_tools_are_members_too() {
 }
 
 #[test]
-fn what_a_group_gives_up_is_told_of_and_can_come_back() {
+fn rejected_records_go_to_the_dead_letter_queue_and_can_be_redriven() {
     let node = node();
     let mut driver = members_of(&node);
     let letters = unique("dlq.jobs");
@@ -261,7 +261,7 @@ fn what_a_group_gives_up_is_told_of_and_can_come_back() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "it is about the time of a real node")]
-fn records_wait_for_their_key_their_time_and_after_a_failure() {
+fn delivery_honours_key_ordering_deliver_at_and_retry_backoff() {
     let node = node();
     let mut driver = members_of(&node);
     let configs = json!({
@@ -328,7 +328,7 @@ fn eight_members_handle_every_record_once() {
 }
 
 #[test]
-fn kafkas_verifiable_share_consumer_is_content() {
+fn kafka_verifiable_share_consumer_acknowledges_every_record() {
     const RECORDS: usize = 500;
     let node = node();
     let mut driver = members_of(&node);

@@ -95,7 +95,7 @@ fn records_of(answer: Vec<u8>) -> usize {
 }
 
 #[test]
-fn consumers_that_ask_for_100_mib_and_take_nothing_cost_little_and_are_closed() {
+fn consumers_that_fetch_100_mib_and_never_read_use_little_memory_and_are_closed() {
     let options = NodeOptions::default().with("connections.max.idle.ms", "4000");
     let node = keld(options);
     let listening = sockets(&node);

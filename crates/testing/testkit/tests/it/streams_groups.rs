@@ -152,7 +152,7 @@ impl Application {
 }
 
 #[test]
-fn words_are_counted_exactly_once_though_processes_and_coordinators_die() {
+fn word_count_is_exactly_once_across_process_and_coordinator_kills() {
     let mut application = Application::new();
     let mut driver = start(Client::FranzGo, &application.cluster.bootstrap());
     // Use the cluster's default replication factor.

@@ -22,8 +22,8 @@ macro_rules! suite {
             }
 
             #[test]
-            fn copies_exactly_once_though_it_is_killed() {
-                super::copies_exactly_once_though_it_is_killed(Client::$client);
+            fn consume_transform_produce_is_exactly_once_across_kills() {
+                super::consume_transform_produce_is_exactly_once_across_kills(Client::$client);
             }
         })*
     };
@@ -167,7 +167,7 @@ pub(crate) fn end(node: &TestNode, topic: &str, partition: i32, isolation: Isola
 
 /// Kills a consume-transform-produce application during transactions. Each time, a new instance
 /// continues with the same IDs.
-fn copies_exactly_once_though_it_is_killed(client: Client) {
+fn consume_transform_produce_is_exactly_once_across_kills(client: Client) {
     const KILLS: usize = 2;
     let node = node();
     let mut driver = reader(client, &node);

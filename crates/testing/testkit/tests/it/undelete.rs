@@ -59,7 +59,7 @@ fn earliest() -> Value {
 }
 
 #[test]
-fn a_deleted_topic_comes_back_whole_until_it_is_purged_or_expires() {
+fn a_deleted_topic_can_be_fully_restored_until_it_is_purged_or_expires() {
     let options = NodeOptions::default().with(GRACE, DAY_MS);
     let options = options.with("auto.create.topics.enable", "false");
     let mut node = TestNode::started(Broker::Keld, options).expect("a node");
@@ -209,7 +209,7 @@ fn the_grace_period_ends(node: &TestNode) {
 }
 
 #[test]
-fn a_replicated_topic_comes_back_from_a_replica_that_was_in_sync() {
+fn a_replicated_topic_is_restored_from_a_replica_that_was_in_sync() {
     let plan = ClusterPlan::keld_with_dedicated_controller(3).with(GRACE, DAY_MS);
     let plan = plan.with_small_disk(4, SmallDisk { megabytes: 48, filler_megabytes: 1 });
     let mut cluster = TestCluster::start(plan).expect("a cluster");

@@ -148,17 +148,17 @@ fn opens_whole(version: u32, name: &str, topic: &str) {
 }
 
 #[test]
-fn what_a_clean_stop_left_opens_whole() {
+fn format_v1_data_from_a_clean_shutdown_opens_intact() {
     opens_whole(1, "clean", "one");
 }
 
 #[test]
-fn what_a_kill_under_load_left_opens_whole() {
+fn format_v1_data_from_a_kill_under_load_opens_intact() {
     opens_whole(1, "killed", "one");
 }
 
 #[test]
-fn what_the_development_broker_left_opens_whole() {
+fn format_v1_data_from_the_development_broker_opens_intact() {
     opens_whole(1, "dev", "numbers");
 }
 

@@ -58,7 +58,7 @@ fn named(bootstrap: &str, words: &[&str], kind: &str) -> String {
 }
 
 #[test]
-fn what_a_topic_waits_for_is_named() {
+fn the_causes_of_a_topics_delay_are_reported() {
     let node = TestNode::started(Broker::Keld, NodeOptions::default()).expect("a node");
     let bootstrap = node.bootstrap();
     keld(&bootstrap, &["topic", "create", "orders", "-p", "4"], "");
@@ -112,7 +112,7 @@ fn what_a_topic_waits_for_is_named() {
 }
 
 #[test]
-fn a_follower_that_stands_still_is_named() {
+fn a_stalled_follower_is_reported() {
     // Long timeouts keep the paused follower in the ISR during the test.
     let plan = ClusterPlan::keld(3)
         .with("broker.session.timeout.ms", "300000")

@@ -23,7 +23,7 @@ fn the_definition_of_the_command_line_is_consistent() {
 }
 
 #[test]
-fn every_command_answers_in_json_where_that_is_asked_for() {
+fn every_command_accepts_the_json_option() {
     let mut command = Line::command();
     // `build` propagates global options to the subcommands.
     command.build();
@@ -74,7 +74,7 @@ fn settings_are_explained_without_a_broker() {
 }
 
 #[test]
-fn failures_say_what_to_do() {
+fn errors_name_the_bad_input_and_give_a_hint() {
     // Port 1 of loopback refuses connections.
     let (code, _, err) =
         call(&["keld", "topic", "list", "-b", "127.0.0.1:1", "-X", "default.api.timeout.ms=50"]);
@@ -87,7 +87,7 @@ fn failures_say_what_to_do() {
 }
 
 #[test]
-fn the_cluster_that_a_command_names_is_asked() {
+fn bootstrap_servers_follow_option_precedence() {
     let config = |words: &[&str]| {
         let words = ["keld", "topic", "list"].iter().chain(words);
         let line = Line::try_parse_from(words).expect("valid");

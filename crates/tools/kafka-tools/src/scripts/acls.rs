@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_are_what_kafka_gives_them() {
+    fn the_producer_and_consumer_options_expand_to_the_same_acls_as_in_kafka() {
         let formatted = |line: &str| {
             let requested = parse(&format!("--bootstrap-server a:1 --add {line}")).expect("valid");
             let lines = requested.iter().flat_map(|(resource, entries)| {
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_in_kafkas_words() {
+    fn invalid_arguments_are_rejected_with_kafka_error_messages() {
         for (line, message) in [
             ("--add --topic t", "One of --bootstrap-server or --bootstrap-controller must be"),
             ("--bootstrap-server a:1 --topic t", "Command must include exactly one action"),

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_stand_in_columns() {
+    fn endpoints_are_printed_in_aligned_columns() {
         let node = |broker_id, is_fenced| DescribeClusterBroker {
             broker_id,
             host: Str::from_static("localhost"),

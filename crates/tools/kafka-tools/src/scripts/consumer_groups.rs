@@ -468,7 +468,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_states_are_taken_in_any_case() {
+    fn state_names_are_case_insensitive() {
         assert_eq!(
             parse_names(Some("stable, empty"), &STATES, "state").expect("valid"),
             ["Stable", "Empty"]

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_name_partitions_once() {
+    fn offset_files_with_duplicate_partitions_or_invalid_json_are_rejected() {
         let entry = |offset: i64| format!(r#"{{"topic":"a","partition":1,"offset":{offset}}}"#);
         let read = |entries: &str| {
             let read = parse(&format!(r#"{{"partitions":[{entries}]}}"#));

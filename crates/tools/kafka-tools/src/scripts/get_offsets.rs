@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_names_numbers_or_timestamps() {
+    fn time_specs_are_parsed_from_names_sentinels_and_timestamps() {
         assert_eq!(parse_time("earliest").expect("valid"), OffsetSpec::Earliest);
         assert_eq!(parse_time("-3").expect("valid"), OffsetSpec::MaxTimestamp);
         assert_eq!(parse_time("17").expect("valid"), OffsetSpec::Timestamp(17));

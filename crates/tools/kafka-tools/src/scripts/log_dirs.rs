@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_are_one_line_of_json() {
+    fn log_dirs_are_printed_as_one_line_of_json() {
         let topic = |name| DescribeLogDirsTopic {
             name: Str::from_static(name),
             partitions: vec![DescribeLogDirsPartition {

@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_is_that_of_kafka() {
+    fn status_output_matches_kafka() {
         let (mut terminal, out, _) = Terminal::buffers("");
         print_status(&mut terminal, &described(), "abc").expect("a leader");
         assert_eq!(
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_read_from_its_file() {
+    fn a_new_controller_is_parsed_from_its_properties_file() {
         let parse = |text: &str| {
             let file = Properties::parse(text).expect("syntax");
             NewController::from_file(&file).map_err(|failure| failure.message().to_owned())

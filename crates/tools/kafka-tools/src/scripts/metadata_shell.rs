@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_name_directories_and_files() {
+    fn shell_commands_resolve_paths_and_globs() {
         let mut shell = shell();
         for (line, answer) in [
             ("ls", "topics\nversion\n"),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_follows_the_options() {
+    fn positional_arguments_become_the_shell_command() {
         let words = |line: &str| {
             positionals_as_options(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
                 .join(" ")

@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn actions_take_their_own_options() {
+    fn options_are_validated_per_action() {
         let check = |words: &[&str]| {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
             let options = Options::parse(SPECS, &words).expect("known options");
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_are_written_as_they_are_read() {
+    fn plans_round_trip_through_json() {
         let replicas: Replicas = [(name("a", 1), ids(&[1, 2]))].into();
         let text = as_json(&replicas, &BTreeMap::new()).to_string();
         assert_eq!(

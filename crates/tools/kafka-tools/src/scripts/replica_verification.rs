@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_compared_up_to_what_all_of_them_have() {
+    fn replicas_are_compared_up_to_the_lowest_high_watermark() {
         let id = BrokerId::new;
         let mut offset = Offset::ZERO;
         let parts = ReplicaFetches::from([

@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_and_exports_are_kafkas() {
+    fn table_and_csv_output_match_kafka() {
         let plan = Plan::from([(partition("t", 0), 5), (partition("t", 1), 7)]);
         let plans = BTreeMap::from([(GroupId::new("g"), plan)]);
         assert_eq!(

@@ -415,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_of_applications_are_known_by_their_names() {
+    fn internal_topics_are_recognised_by_name() {
         let is_internal = |topic: &str| is_internal(&GroupId::new("app"), &TopicName::new(topic));
         for topic in [
             "app-counts-changelog",

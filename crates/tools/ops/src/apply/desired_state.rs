@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_read_and_what_is_no_topic_is_refused() {
+    fn topic_files_are_parsed_and_invalid_ones_are_rejected() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let read = || DesiredState::read(dir.path());
         assert!(read().expect_err("empty").message().contains("declares no resources"));

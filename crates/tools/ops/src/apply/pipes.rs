@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_changed_and_secrets_are_hidden() {
+    fn only_changed_pipes_are_planned_and_secrets_are_hidden() {
         let declared = |text| PipeDefinition { settings: settings(text), is_paused: false };
         let pipes = [("same", "source=web"), ("other", "source=web"), ("old", "source=web to=a")];
         let pipes = pipes.map(|(name, text)| (name.to_owned(), declared(text)));

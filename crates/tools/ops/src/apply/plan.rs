@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_changes_and_the_rest_is_named() {
+    fn the_plan_has_only_differences_and_lists_undeclared_resources() {
         let folder = wanted(&[("clicks", 1), ("orders", 3)]);
         let plan = plan(&folder, &current(), PlanOptions::default()).expect("valid");
         assert_eq!(
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn users_differ_by_what_can_be_seen_of_them() {
+    fn users_are_diffed_and_existing_passwords_are_reset_only_on_request() {
         let folder = anna("read=topic:orders");
         let new = plan(&folder, &ClusterState::default(), PlanOptions::default()).expect("valid");
         assert_eq!(
@@ -578,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn only_owned_users_go_and_never_those_of_the_nodes() {
+    fn pruning_deletes_owned_users_but_never_node_users() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("owned");
         std::fs::write(&path, "user:*\n").expect("written");

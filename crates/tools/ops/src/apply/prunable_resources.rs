@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_beginnings_are_owned() {
+    fn ownership_matches_exact_names_and_prefixes() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("owned");
         let read = |text: &str| {

@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_a_subject_belong_together_and_follow_what_they_refer_to() {
+    fn schema_files_are_grouped_by_subject_and_ordered_by_references() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let write = |name: &str, text: &str| {
             std::fs::write(dir.path().join(name), text).expect("written");

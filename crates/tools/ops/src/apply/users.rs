@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_users_file_has_a_password_rights_and_quotas() {
+    fn a_user_file_declares_a_password_acls_and_quotas() {
         let user = read(
             "password=file:secrets/anna\nscram=SCRAM-SHA-256,SCRAM-SHA-512\niterations=8192\n\
              read=topic:orders, group:billing\nwrite,create=topic:orders.*\n\
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_read_where_they_are() {
+    fn secrets_are_read_from_files_and_environment_variables() {
         let dir = tempfile::tempdir().expect("temporary directory");
         std::fs::write(dir.path().join("anna"), "hush\r\n").expect("written");
         let at = |text: &str| parse_source(text, dir.path()).expect("a place").read();

@@ -58,7 +58,7 @@ fn read(path: &Path) -> (u64, Vec<String>) {
 }
 
 #[test]
-fn a_file_has_what_was_written_and_more_can_be_added() {
+fn a_backup_file_round_trips_and_can_be_appended_to() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let path = dir.path().join("orders.keld");
     write(&path);
@@ -76,7 +76,7 @@ fn a_file_has_what_was_written_and_more_can_be_added() {
 }
 
 #[test]
-fn a_file_that_is_cut_anywhere_is_gone_on_with() {
+fn a_truncated_backup_file_can_be_resumed() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let path = dir.path().join("orders.keld");
     write(&path);
@@ -101,7 +101,7 @@ fn a_file_that_is_cut_anywhere_is_gone_on_with() {
 }
 
 #[test]
-fn a_changed_byte_costs_one_frame_which_is_named() {
+fn a_corrupt_byte_loses_only_one_frame_and_is_reported() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let path = dir.path().join("orders.keld");
     write(&path);
@@ -120,7 +120,7 @@ fn a_changed_byte_costs_one_frame_which_is_named() {
 }
 
 #[test]
-fn other_files_are_not_written_to() {
+fn a_file_that_is_not_a_backup_is_not_modified() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let path = dir.path().join("letter.txt");
     let letter = "Dear Sir or Madam, ".repeat(10);

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_matters_that_many_records_have() {
+    fn a_key_with_a_large_share_of_records_is_hot() {
         let keys = |counts: &[(&str, usize)]| {
             counts.iter().map(|(key, count)| (key.as_bytes().to_vec(), *count)).collect()
         };

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_day_is_drawn_in_a_line() {
+    fn metric_history_is_rendered_as_a_sparkline() {
         let day =
             MetricSeries { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
         let now = time_spec::now(0);

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_values_and_never_files() {
+    fn credentials_must_be_inline_values_and_not_file_paths() {
         let scram = SourceSecurity {
             mechanism: "SCRAM-SHA-512".to_owned(),
             username: "anna".to_owned(),

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_keep_digits_and_tell_null_from_missing() {
+    fn columns_keep_numeric_precision_and_distinguish_null_from_missing() {
         let value = r#"{"a":{"n":[123456789012345678901234567890.10]},"s":"ü\n","z":null}"#;
         let columns = [".a.n[0]", ".s", ".z", ".no", "key.id", "header.h"];
         assert_eq!(

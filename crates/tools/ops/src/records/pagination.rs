@@ -412,7 +412,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_grow_until_they_have_many_bytes() {
+    fn the_window_length_grows_up_to_a_byte_limit() {
         assert_eq!(next_window_length(&(0..50), 50 * 100), 400);
         assert_eq!(next_window_length(&(0..50), 0), 400);
         // Ten megabytes each: six of them.

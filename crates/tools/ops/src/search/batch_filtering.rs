@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_give_what_records_one_by_one_give() {
+    fn batch_filtering_matches_per_record_filtering() {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
         let batches = [
             batch(0, &["disk failed", "all is well"], Compression::None),

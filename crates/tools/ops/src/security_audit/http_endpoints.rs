@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn every_open_endpoint_is_reported_with_the_lines_that_close_it() {
+    fn every_open_endpoint_is_reported_with_the_settings_that_secure_it() {
         use Level::{Critical, Note, Warning};
         let mutual_tls = "keld.connect.listeners=https://0.0.0.0:8083\nssl.client.auth=required";
         let cleartext = "keld.http.access.control=all\nkeld.registry.listeners=:8081";

@@ -158,7 +158,7 @@ mod tests {
         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
     #[test]
-    fn nodes_that_would_reject_each_other_get_the_line_to_add() {
+    fn node_principals_missing_from_super_users_are_reported_with_the_fix() {
         use Level::{Critical, Note, Warning};
         let anonymous = "super.users=User:admin;User:ANONYMOUS";
         let kerberos = format!(

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn committed_offsets_go_to_the_same_records() {
+    fn committed_offsets_are_translated_across_compaction_gaps() {
         let wanted = [0, 5, 6, 8, 9, 11, 14, 15, 20];
         let mut offsets = OffsetTranslator::new(wanted.into_iter());
         // Compaction removed the offsets before 5, between 7 and 10, and 13.

@@ -119,12 +119,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn blocks_of_sequences_come_out_as_from_a_simple_decoder(sequences in sequences()) {
+    fn generated_blocks_match_the_reference_decoder(sequences in sequences()) {
         check(&block_of(&sequences));
     }
 
     #[test]
-    fn broken_blocks_do_so_too(
+    fn corrupt_blocks_match_the_reference_decoder(
         sequences in sequences(),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut in prop::option::of(any::<prop::sample::Index>()),
@@ -141,7 +141,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_do_so_too(block in prop::collection::vec(any::<u8>(), 1..200)) {
+    fn arbitrary_bytes_match_the_reference_decoder(block in prop::collection::vec(any::<u8>(), 1..200)) {
         check(&block);
     }
 }

@@ -72,7 +72,7 @@ mod tests {
     use keld_types::Offset;
 
     #[test]
-    fn records_tell_their_time_and_their_key() {
+    fn delivery_time_and_key_are_read_from_each_record() {
         let at = |text: &'static str| [Header::new("keld-deliver-at", text.as_bytes())];
         let mut builder = BatchBuilder::new(Compression::Lz4);
         for (key, headers) in [

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_a_session_are_numbered_and_change_what_it_reads() {
+    fn session_updates_check_the_epoch_and_add_or_forget_partitions() {
         let sessions = Sessions::default();
         let next = |epoch| sessions.update_session(&request("a", epoch, 1), vec![], &[]);
         assert_eq!(next(1), Err(ErrorCode::SHARE_SESSION_NOT_FOUND));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_so_many_sessions_and_they_end_with_their_connection() {
+    fn sessions_are_limited_in_number_and_end_with_their_connection() {
         let sessions = Sessions::default();
         assert_eq!(sessions.begin(&request("a", 0, 1), vec![], 2), Ok(()));
         assert_eq!(sessions.begin(&request("b", 0, 2), vec![], 2), Ok(()));

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_tell_a_new_mirror_from_a_failback() {
+    fn leader_epochs_distinguish_a_new_mirror_from_a_failback() {
         let epoch = LeaderEpoch::new;
         let west = epoch_above(epoch(7), "west");
         assert_eq!(history(west, epoch(9), "west"), MirrorOrigin::AlwaysMirror);

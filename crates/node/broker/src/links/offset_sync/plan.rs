@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_here_protects_every_partition_of_the_group() {
+    fn a_local_commit_protects_the_offsets_of_the_whole_group_from_overwrites() {
         for source in [10, 90, 500] {
             let group =
                 [Owner::Client, Owner::Link].map(|it| position(Some((50, it)), Some(source)));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn clamped_skipped_and_unreadable_offsets_are_problems() {
+    fn clamped_skipped_and_unreadable_offsets_are_reported_as_problems() {
         assert_eq!(outcome([position(None, Some(120))]), (vec![Some(100)], true));
         let leaderless = Position { end: None, ..position(None, Some(5)) };
         let unreadable = Position { source: Err("forbidden".to_owned()), ..position(None, None) };
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_without_a_counterpart_do_not_stay_beyond_a_truncation() {
+    fn offsets_missing_at_the_source_are_clamped_to_the_truncation_point() {
         let takeover = Some(Offset::new(60));
         let stale = |here| Position { takeover, ..position(Some((here, Owner::Stale)), None) };
         let copied = position(Some((120, Owner::Link)), None);
@@ -244,7 +244,7 @@ mod tests {
 
     #[cfg(debug_assertions)]
     #[test]
-    fn the_planted_mistake_overwrites_a_commit() {
+    fn the_injected_bug_overwrites_a_local_commit() {
         InjectedBug::plant(Some(InjectedBug::LinkOverwritesOffsets));
         let found = outcome([position(Some((50, Owner::Client)), Some(10))]);
         InjectedBug::plant(None);

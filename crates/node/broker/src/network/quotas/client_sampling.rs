@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_asked_for_is_noted_and_only_so_long() {
+    fn samplers_record_only_matching_requests_and_metering_stops_when_unused() {
         let (metering, must_meter) = (MeteringState::default(), AtomicBool::new(false));
         let now = Monotonic::ZERO;
         let topic = metering.add(Subject::Topic("b".to_owned()), now, &must_meter);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_seen_by_those_who_begin_to_look_meanwhile() {
+    fn a_new_sampler_sees_the_remaining_delay_of_an_already_throttled_client() {
         let (metering, must_meter) = (MeteringState::default(), AtomicBool::new(false));
         let second = Duration::from_secs(1);
         let pause = QuotaDelay { wait: second * 8, quota: "producer_byte_rate", limit: 1_000 };

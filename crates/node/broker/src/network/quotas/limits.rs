@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_specific_limit_holds() {
+    fn the_most_specific_limit_applies() {
         let entity = |user: Option<Option<&str>>, client: Option<Option<&str>>| {
             let part = |kind: &str, name: Option<&str>| (kind.to_owned(), name.map(str::to_owned));
             let user = user.map(|name| part("user", name));

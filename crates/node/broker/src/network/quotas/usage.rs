@@ -165,7 +165,7 @@ mod tests {
     const WINDOW: QuotaWindow = QuotaWindow { samples: 11, sample_seconds: 1 };
 
     #[test]
-    fn waits_are_kafkas() {
+    fn throttle_times_match_kafka() {
         let mut rate = Rate::default();
         let ms = Duration::from_millis;
         rate.record(1000.0, WINDOW, 0);
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn more_may_be_taken_once_than_there_are() {
+    fn a_token_bucket_can_be_overdrawn_and_repays_the_debt_at_its_rate() {
         let mut tokens = TokenBucket::default();
         assert_eq!(tokens.debt(2.0, WINDOW, 5), Duration::ZERO);
         tokens.take(26.0, 2.0, WINDOW, 5);

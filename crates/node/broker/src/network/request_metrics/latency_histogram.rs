@@ -89,7 +89,7 @@ mod tests {
     use prometheus_client::registry::Registry;
 
     #[test]
-    fn a_time_goes_to_the_first_bucket_that_holds_it() {
+    fn a_latency_goes_to_the_first_bucket_whose_bound_covers_it() {
         let of = |micros: u64| bucket_of(micros * 1000);
         assert_eq!([of(0), of(25), of(26), of(50), of(51), of(100)], [0, 0, 1, 1, 2, 2]);
         assert_eq!(bucket_of(25_000 << 19), 19);

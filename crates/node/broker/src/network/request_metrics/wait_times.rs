@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parts_of_a_time_are_all_of_it() {
+    fn request_phases_add_up_to_the_total_time() {
         let ms = Monotonic::from_millis;
         let of = |waited: &WaitKind, api| {
             let spent = waited.spent(api, ms(10), ms(100));

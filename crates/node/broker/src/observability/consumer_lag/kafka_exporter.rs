@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_have_priority_over_partitions() {
+    fn the_series_limit_keeps_topic_totals_before_per_partition_series() {
         let lag = Measurement::example(9, &[Some(9), Some(9)], &[("a", &[4]), ("b", &[9, 9])]);
         let text = groups(&lag, 10, true);
         assert_eq!(

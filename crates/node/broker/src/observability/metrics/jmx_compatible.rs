@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_those_since_the_last_scrape() {
+    fn latency_quantiles_cover_only_requests_since_the_last_scrape() {
         let (mut seen, api) =
             (PreviousScrape::default(), ApiLatency::new(ApiKey::Fetch, Latency::default()));
         api.total.observe(Duration::from_secs(1));
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_of_the_quorum_is_that_since_the_last_scrape() {
+    fn raft_rates_cover_the_interval_since_the_last_scrape() {
         let at = |seconds, end| {
             let tally = QuorumMetrics {
                 vote: Some(keld_types::BrokerId::new(2)),
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_told_of_where_that_is_wanted() {
+    fn per_partition_series_are_exported_only_when_enabled() {
         let text = render(&mut PreviousScrape::default(), &snapshot(7, 900), &[]);
         has(
             &text,

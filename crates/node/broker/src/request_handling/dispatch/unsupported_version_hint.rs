@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn advice_is_for_the_library_where_it_is_known() {
+    fn the_hint_is_specific_to_a_recognized_client_library() {
         let served = VersionRange { min: 4, max: 13 };
         let about = |client_id, version| advice(client_id, version, served);
         assert_eq!(

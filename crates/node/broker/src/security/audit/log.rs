@@ -232,13 +232,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_rfc_3339() {
+    fn timestamps_are_formatted_as_rfc_3339() {
         assert_eq!(time(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(time(951_825_599_999), "2000-02-29T11:59:59.999Z");
     }
 
     #[test]
-    fn the_same_is_new_again_after_a_while() {
+    fn a_repeated_event_is_suppressed_until_the_interval_has_passed() {
         let seen = RecentEvents::default();
         let at = |what: &str, seconds| seen.is_new(what, Duration::from_secs(seconds));
         assert_eq!([at("a", 1), at("a", 2), at("b", 2), at("a", 301)], [true, false, true, true]);

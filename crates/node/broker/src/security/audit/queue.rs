@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_said_before_the_rest_until_that_is_written() {
+    fn the_dropped_event_count_leads_each_batch_until_it_is_written() {
         let queue = AuditQueue::new(AuditDestination::File);
         assert_eq!(next(&queue), None);
         let large = Bytes::from(vec![b'x'; BYTES_MAX / 2]);

@@ -281,7 +281,7 @@ mod tests {
     /// (CVE-2026-110985, CVE-2026-33557), and against using URLs that are not on the allow list
     /// (CVE-2025-27817).
     #[test]
-    fn without_keys_issuer_audience_and_an_allowed_url_there_are_no_tokens() {
+    fn oauth_config_requires_an_allowed_jwks_url_an_issuer_and_an_audience() {
         let good = TokenOptions {
             keys_url: Some("https://127.0.0.1:1/keys".to_owned()),
             allowed_urls: vec!["https://127.0.0.1:1/keys".to_owned()],

@@ -61,7 +61,7 @@ impl World {
 }
 
 #[test]
-fn a_link_copies_all_acls_of_its_mirrors_and_opens_nothing_else() {
+fn a_link_copies_all_acls_of_its_mirrors_and_grants_no_local_access() {
     use ResourceType::{Group, Topic};
     let mut world = World::new(&OPTIONS);
     world.begin_local_group();

@@ -179,7 +179,7 @@ fn link_options_require_alter_on_the_cluster() {
 }
 
 #[test]
-fn stored_credentials_and_files_do_not_go_to_a_chosen_address() {
+fn a_link_change_cannot_redirect_stored_credentials_or_read_arbitrary_files() {
     let allowed = ("org.apache.kafka.sasl.oauthbearer.allowed.urls", "file:///token");
     let world = World::new(&[AUTHORIZER[0], allowed]);
     world.grant(&[Op::AlterConfigs, Op::Alter]);

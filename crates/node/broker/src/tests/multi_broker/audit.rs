@@ -6,7 +6,7 @@ use crate::tests::support::{formatted, topic_on};
 use serde_json::{Value, json};
 
 #[test]
-fn the_broker_that_was_asked_tells_what_the_controller_had_before() {
+fn the_forwarding_broker_audits_the_controllers_previous_value() {
     let cluster = Cluster::with(1, |_| vec![("keld.audit.file", "/audit".to_owned())]);
     cluster.create(1, &[&[1]]);
     // Back to back, so that the broker's own metadata lacks the old value.

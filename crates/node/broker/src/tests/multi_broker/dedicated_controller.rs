@@ -15,7 +15,7 @@ use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceTyp
 const BROKER_RESOURCE: i8 = 4;
 
 #[test]
-fn a_controller_that_has_always_led_follows_the_acls() {
+fn a_controller_that_was_never_a_follower_enforces_acls() {
     let secured = |_| {
         let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         vec![

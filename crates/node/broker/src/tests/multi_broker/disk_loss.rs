@@ -74,7 +74,7 @@ impl Cluster {
 }
 
 #[test]
-fn the_good_copy_is_waited_for_when_the_last_leader_comes_back_with_an_empty_disk() {
+fn no_leader_is_elected_until_the_last_leaders_lost_disk_is_back() {
     for elr in [false, true] {
         waits_for_the_good_copy(pair(elr));
     }
@@ -102,7 +102,7 @@ fn waits_for_the_good_copy(mut cluster: Cluster) {
 }
 
 #[test]
-fn a_new_disk_is_filled_from_the_good_copy_and_the_old_one_leads_nothing_then() {
+fn a_new_disk_is_refilled_from_the_intact_replica_and_the_old_disk_cannot_lead() {
     for elr in [false, true] {
         fills_the_new_disk(pair(elr));
     }
@@ -139,7 +139,7 @@ fn fills_the_new_disk(mut cluster: Cluster) {
 
 /// A partition whose disk is lost starts over when an operator requests an unclean leader election.
 #[test]
-fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
+fn an_unclean_election_restarts_a_lost_partition_at_offset_zero() {
     let mut cluster = pair(true);
     cluster.create(1, &[&[1]]);
     assert_eq!(cluster.produce(1, "lost", ALL).0, ErrorCode::NONE);
@@ -169,7 +169,7 @@ fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
 /// Tests that a starting broker's data is unchanged while it replays old metadata. In that metadata
 /// its partition had another topic id, and was assigned to another broker for a while.
 #[test]
-fn the_past_changes_nothing_on_the_disk() {
+fn replaying_old_metadata_at_startup_keeps_the_partition_data() {
     let mut cluster = Cluster::new(2);
     cluster.create(1, &[&[1]]);
     let delete = wire::DeleteTopicsRequest {

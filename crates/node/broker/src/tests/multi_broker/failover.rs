@@ -56,7 +56,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_leader_that_dies_is_replaced_in_a_moment() {
+fn killing_a_leader_pauses_writes_for_under_600_ms() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3], &[2, 3, 1]]);
     let led = cluster.producer(0);
@@ -72,7 +72,7 @@ fn a_leader_that_dies_is_replaced_in_a_moment() {
 }
 
 #[test]
-fn a_broker_that_stops_leaves_hardly_a_gap() {
+fn a_controlled_shutdown_pauses_writes_for_under_100_ms() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3], &[2, 3, 1]]);
     let led = cluster.producer(0);
@@ -89,7 +89,7 @@ fn a_broker_that_stops_leaves_hardly_a_gap() {
 }
 
 #[test]
-fn a_broker_that_is_started_again_is_soon_in_every_isr() {
+fn a_restarted_broker_rejoins_every_isr_within_a_second() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);
     let acknowledged = cluster.producer(0);
@@ -123,7 +123,7 @@ fn a_broker_that_is_started_again_is_soon_in_every_isr() {
 }
 
 #[test]
-fn connections_that_break_fence_nobody() {
+fn connection_resets_do_not_fence_brokers() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     let before = cluster.known(2, 0);
@@ -140,7 +140,7 @@ fn connections_that_break_fence_nobody() {
 }
 
 #[test]
-fn a_broker_that_is_cut_off_has_its_whole_session() {
+fn a_network_partitioned_broker_is_fenced_only_after_its_session_timeout() {
     let cluster = Cluster::new(3);
     cluster.run_for(3000);
     cluster.simulation.net().partition(&host(1), &host(CONTROLLER));
@@ -241,7 +241,7 @@ fn registration(port: u16) -> wire::BrokerRegistrationRequest {
 }
 
 #[test]
-fn a_broker_that_is_stopped_has_its_whole_session_and_comes_back() {
+fn a_paused_broker_is_fenced_only_after_its_session_timeout_and_rejoins() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     cluster.run_for(3000);
@@ -258,7 +258,7 @@ fn a_broker_that_is_stopped_has_its_whole_session_and_comes_back() {
 }
 
 #[test]
-fn a_process_that_is_stopped_or_starved_is_not_taken_for_dead() {
+fn an_unresponsive_broker_whose_port_accepts_connections_is_not_fenced_early() {
     let mut cluster = Cluster::new(1);
     let mut scripted = cluster.scripted(9092);
     // Its kernel still accepts connections, although the process does not respond.
@@ -270,7 +270,7 @@ fn a_process_that_is_stopped_or_starved_is_not_taken_for_dead() {
 }
 
 #[test]
-fn a_process_that_is_gone_is_not_waited_for() {
+fn a_broker_whose_listener_is_closed_is_fenced_before_its_session_timeout() {
     let mut cluster = Cluster::new(1);
     let mut scripted = cluster.scripted(9092);
     // The connection closes some time before the listener.
@@ -283,7 +283,7 @@ fn a_process_that_is_gone_is_not_waited_for() {
 }
 
 #[test]
-fn an_address_that_was_never_reached_proves_nothing() {
+fn a_broker_whose_address_was_never_reachable_is_not_fenced_early() {
     let mut cluster = Cluster::new(1);
     let mut scripted = cluster.scripted(9999);
     cluster.break_connection(&mut scripted);
@@ -294,7 +294,7 @@ fn an_address_that_was_never_reached_proves_nothing() {
 }
 
 #[test]
-fn a_broker_that_is_heard_of_is_there_whatever_its_listener_says() {
+fn a_heartbeat_prevents_early_fencing_even_if_the_listener_is_closed() {
     let mut cluster = Cluster::new(1);
     let mut scripted = cluster.scripted(9092);
     scripted.listener = None;

@@ -99,7 +99,7 @@ fn the_leader_sends_consumers_to_the_replica_in_their_rack() {
 }
 
 #[test]
-fn a_session_is_told_of_the_nearer_replica_each_time() {
+fn every_response_of_a_fetch_session_has_the_preferred_read_replica() {
     let cluster = racks();
     let env = cluster.client.env().clone();
     let talk = async move {

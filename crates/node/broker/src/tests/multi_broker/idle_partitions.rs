@@ -45,7 +45,7 @@ impl Cluster {
 }
 
 #[test]
-fn partitions_are_read_in_turns_and_at_once_when_something_happens() {
+fn idle_partitions_are_polled_in_rotation_and_changes_replicate_at_once() {
     use wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     let cluster = Cluster::at_rest();
     for offset in 0..4 {
@@ -64,7 +64,7 @@ fn partitions_are_read_in_turns_and_at_once_when_something_happens() {
 }
 
 #[test]
-fn they_fail_over_and_become_whole_again() {
+fn idle_partitions_fail_over_and_regain_their_full_isr() {
     let mut cluster = Cluster::at_rest();
     let disk = cluster.kill(1);
     let all = |cluster: &Cluster, isr: usize| {

@@ -88,7 +88,7 @@ pub(super) async fn receive<R: Rpc>(client: &mut Client, version: i16) -> R::Res
 }
 
 #[test]
-fn a_leader_that_stood_still_serves_nobody_before_it_knows_who_leads() {
+fn a_leader_replaced_while_paused_rejects_requests_when_it_resumes() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     assert_eq!(cluster.produce(1, "before", ALL), (ErrorCode::NONE, 0));
@@ -108,7 +108,7 @@ fn a_leader_that_stood_still_serves_nobody_before_it_knows_who_leads() {
 }
 
 #[test]
-fn a_leader_that_nobody_replaced_serves_on_in_a_moment() {
+fn a_leader_fenced_while_paused_but_not_replaced_soon_serves_again() {
     // No other replica can lead, so the controller fences the broker and elects it again.
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2]]);
@@ -123,7 +123,7 @@ fn a_leader_that_nobody_replaced_serves_on_in_a_moment() {
 }
 
 #[test]
-fn a_pause_within_the_session_costs_nothing() {
+fn a_pause_shorter_than_the_session_timeout_fails_no_request() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     let answers = cluster.pause_broker(1, |cluster| cluster.run_for(4000));
@@ -132,7 +132,7 @@ fn a_pause_within_the_session_costs_nothing() {
 }
 
 #[test]
-fn leaders_whose_controller_is_away_serve_on() {
+fn leaders_keep_serving_while_the_controller_is_unreachable() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     for broker in 1..=3 {
@@ -152,7 +152,7 @@ fn leaders_whose_controller_is_away_serve_on() {
 }
 
 #[test]
-fn a_cluster_that_stood_still_goes_on() {
+fn the_cluster_serves_again_after_all_nodes_were_paused() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     let all =

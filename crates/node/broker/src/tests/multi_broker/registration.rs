@@ -27,7 +27,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_broker_of_another_cluster_is_told_so_and_changes_nothing() {
+fn a_broker_with_another_cluster_id_is_rejected_and_changes_no_registration() {
     let mut cluster = Cluster::new(2);
     let before = cluster.controller.1.image().brokers.clone();
     let disk = formatted_in("AAAAAAAAAAAAAAAAAAAAAg", 3);
@@ -39,7 +39,7 @@ fn a_broker_of_another_cluster_is_told_so_and_changes_nothing() {
 }
 
 #[test]
-fn a_second_broker_of_one_id_is_told_so_and_changes_nothing() {
+fn a_duplicate_broker_id_is_rejected_and_the_first_broker_stays_registered() {
     let mut cluster = Cluster::new(2);
     let before = cluster.epoch(1);
     let (process, node) = cluster.stranger(1, "elsewhere", formatted_in(CLUSTER, 1));
@@ -52,7 +52,7 @@ fn a_second_broker_of_one_id_is_told_so_and_changes_nothing() {
 const CLUSTER: &str = "qJ8oL0l0RkCkKmSvbSjSZQ";
 
 #[test]
-fn a_broker_that_was_replaced_while_it_stood_still_ends() {
+fn a_broker_whose_id_was_taken_over_while_it_was_paused_fails() {
     let mut cluster = Cluster::new(2);
     cluster.create(2, &[&[2, 1]]);
     assert_eq!(cluster.produce(2, "before", -1).0, ErrorCode::NONE);
@@ -77,7 +77,7 @@ fn a_broker_that_was_replaced_while_it_stood_still_ends() {
 }
 
 #[test]
-fn a_broker_that_the_cluster_was_made_to_forget_registers_again() {
+fn a_running_broker_that_is_unregistered_registers_again() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     let before = cluster.epoch(3);
@@ -97,7 +97,7 @@ fn a_broker_that_the_cluster_was_made_to_forget_registers_again() {
 }
 
 #[test]
-fn a_broker_may_stop_without_handing_over() {
+fn without_controlled_shutdown_leadership_moves_only_after_the_broker_stops() {
     let mut cluster =
         Cluster::with(2, |_| vec![("controlled.shutdown.enable", "false".to_owned())]);
     cluster.create(1, &[&[1, 2]]);

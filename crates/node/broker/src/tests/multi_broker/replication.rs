@@ -73,7 +73,7 @@ impl Cluster {
 }
 
 #[test]
-fn what_all_in_sync_replicas_must_have_they_have_when_it_is_acknowledged() {
+fn acks_all_records_are_on_every_in_sync_replica_when_acknowledged() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     for index in 0..5 {
@@ -112,7 +112,7 @@ fn a_leader_that_dies_is_replaced_and_comes_back_into_the_isr() {
 /// A new leader must delay its ListOffsets response until it knows the high watermark, because some
 /// clients do not retry.
 #[test]
-fn a_new_leader_answers_where_the_end_is_when_it_knows() {
+fn a_new_leader_delays_list_offsets_until_it_knows_the_high_watermark() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     assert_eq!(cluster.produce(1, "before", ALL), (ErrorCode::NONE, 0));
@@ -167,7 +167,7 @@ fn a_leader_that_comes_back_does_not_lead_before_it_is_registered() {
 }
 
 #[test]
-fn what_a_cut_off_leader_wrote_alone_is_taken_back() {
+fn an_isolated_leaders_unreplicated_records_are_truncated_when_it_rejoins() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     assert_eq!(cluster.produce(1, "kept", ALL), (ErrorCode::NONE, 0));
@@ -190,7 +190,7 @@ fn what_a_cut_off_leader_wrote_alone_is_taken_back() {
 }
 
 #[test]
-fn deleted_records_are_gone_on_every_replica_when_that_is_answered() {
+fn delete_records_responds_after_every_replica_has_advanced_its_log_start() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     for index in 0..3 {

@@ -130,17 +130,17 @@ fn copy(rates: &[&str], replicas: &[(&str, Option<&str>)]) {
 }
 
 #[test]
-fn a_leader_sends_throttled_replicas_at_the_rate_asked_for() {
+fn a_leader_sends_throttled_replicas_at_the_configured_rate() {
     copy(&[LEADERS_RATE], &[(LEADERS, Some("0:1"))]);
 }
 
 #[test]
-fn a_follower_fetches_throttled_replicas_at_the_rate_asked_for() {
+fn a_follower_fetches_throttled_replicas_at_the_configured_rate() {
     copy(&[FOLLOWERS_RATE], &[(FOLLOWERS, Some("0:2"))]);
 }
 
 #[test]
-fn both_sides_together_hold_the_rate() {
+fn leader_and_follower_throttles_together_keep_the_configured_rate() {
     copy(&[LEADERS_RATE, FOLLOWERS_RATE], &[(LEADERS, Some("*")), (FOLLOWERS, Some("*"))]);
 }
 
@@ -161,7 +161,7 @@ fn only_the_replicas_that_are_named_are_throttled() {
 }
 
 #[test]
-fn replicas_in_sync_are_not_throttled_and_count() {
+fn in_sync_replicas_are_not_throttled_but_their_bytes_are_counted() {
     let cluster = Cluster::new(2);
     cluster.create(1, &[&[1, 2]]);
     cluster.configure((TOPIC, "t"), &[(LEADERS, Some("*")), (FOLLOWERS, Some("*"))]);

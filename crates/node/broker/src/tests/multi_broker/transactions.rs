@@ -59,7 +59,7 @@ fn one(value: &str) -> Seen {
 }
 
 #[test]
-fn a_transaction_ends_in_the_partitions_of_all_brokers() {
+fn a_transaction_commits_in_partitions_on_different_brokers() {
     let cluster = Cluster::with(2, options);
     cluster.create(1, &[&[1], &[2]]);
     let mut producer = cluster.producer_at(1);
@@ -74,7 +74,7 @@ fn a_transaction_ends_in_the_partitions_of_all_brokers() {
 }
 
 #[test]
-fn what_is_committed_ends_when_coordinator_and_leaders_are_back() {
+fn a_prepared_commit_completes_after_the_coordinator_and_a_leader_restart() {
     let mut cluster = Cluster::with(2, options);
     cluster.create(1, &[&[1], &[2]]);
     let mut producer = cluster.producer_at(1);
@@ -96,7 +96,7 @@ fn what_is_committed_ends_when_coordinator_and_leaders_are_back() {
 }
 
 #[test]
-fn a_transaction_goes_on_when_its_coordinator_dies() {
+fn an_open_transaction_survives_a_coordinator_failover() {
     let mut cluster =
         Cluster::with(3, |_| vec![("transaction.state.log.num.partitions", "4".to_owned())]);
     cluster.create(1, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]]);

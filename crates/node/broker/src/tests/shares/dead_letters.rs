@@ -105,14 +105,14 @@ fn count_after_reload(node: &Served) -> i64 {
 }
 
 #[test]
-fn the_last_member_leaves_while_dead_letters_are_written() {
+fn dead_letters_are_written_once_if_the_last_member_leaves_during_the_write() {
     let node = after_three_rejections(0);
     node.api.closed(1);
     assert_eq!(count_after_reload(&node), 3);
 }
 
 #[test]
-fn the_write_that_archives_the_records_fails() {
+fn dead_letters_are_written_once_if_the_archiving_state_write_fails() {
     let node = after_three_rejections(2);
     node.world.run_for(Duration::from_secs(10));
     node.api.closed(1);

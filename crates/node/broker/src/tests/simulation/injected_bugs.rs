@@ -50,17 +50,17 @@ const INJECTED_TIERING_BUGS: [(InjectedBug, u64, &str); 3] = [
 const SEEDS_PER_BUG: u64 = 1000;
 
 #[test]
-fn planted_mistakes_are_noticed() {
+fn injected_bugs_are_detected() {
     search(run::run, &INJECTED_BUGS);
 }
 
 #[test]
-fn planted_link_mistakes_are_noticed() {
+fn injected_link_bugs_are_detected() {
     search(links::run, &INJECTED_LINK_BUGS);
 }
 
 #[test]
-fn planted_tiering_bugs_violate_their_invariants() {
+fn injected_tiering_bugs_violate_their_invariants() {
     for (bug, first, invariant) in INJECTED_TIERING_BUGS {
         InjectedBug::plant(Some(bug));
         let mut seeds = first..first + SEEDS_PER_BUG;

@@ -140,7 +140,7 @@ proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(600))]
 
     #[test]
-    fn live_state_is_the_replayed_log_however_pruned(
+    fn replaying_the_log_reproduces_the_live_state_after_any_pruning(
         events in proptest::collection::vec(event(), 1..100),
         updates_per_snapshot in 0..5_i32,
     ) {

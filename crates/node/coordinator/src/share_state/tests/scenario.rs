@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_files_produce_their_expected_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/share_state/scenarios");
     check(&folder, 5, Runner::new);
 }

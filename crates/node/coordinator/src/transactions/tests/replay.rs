@@ -258,7 +258,7 @@ proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(600))]
 
     #[test]
-    fn live_state_is_the_replayed_log_however_compacted(
+    fn replaying_the_log_reproduces_the_live_state_after_any_compaction(
         events in proptest::collection::vec(event(), 1..100),
         level in 0..3_i16,
         first_epoch in prop_oneof![2 => Just(0_i16), 1 => 32_750..32_767_i16],

@@ -22,7 +22,7 @@ use std::path::Path;
 use std::time::Duration;
 
 #[test]
-fn scenarios_come_out_as_written() {
+fn scenario_files_produce_their_expected_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/transactions/scenarios");
     check(&folder, 8, Runner::new);
 }

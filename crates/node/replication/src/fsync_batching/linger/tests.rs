@@ -13,7 +13,7 @@ fn used_to(round: Duration) -> Linger {
 }
 
 #[test]
-fn a_wait_takes_no_longer_than_a_round_and_never_long() {
+fn linger_time_is_capped_by_the_sync_duration_and_by_linger_max() {
     assert_eq!(Linger::default().linger_time(), Duration::ZERO, "nothing is known of rounds yet");
     let linger_time = used_to(ROUND).linger_time();
     assert!(linger_time <= ROUND && linger_time > ROUND * 9 / 10, "{linger_time:?}");
@@ -21,14 +21,14 @@ fn a_wait_takes_no_longer_than_a_round_and_never_long() {
 }
 
 #[test]
-fn one_odd_round_does_not_make_the_next_ones_wait_for_long() {
+fn one_slow_sync_barely_raises_the_linger_time() {
     let mut linger = used_to(ROUND);
     linger.note_round(Duration::from_secs(2));
     assert!(linger.linger_time() < ROUND * 5 / 4);
 }
 
 #[test]
-fn waits_in_vain_are_left_out_for_ever_longer_and_others_make_up_for_them() {
+fn useless_lingers_back_off_exponentially_and_useful_ones_reduce_the_backoff() {
     let mut linger = used_to(ROUND);
     let mut pauses = Vec::new();
     for _ in 0..9 {
@@ -105,7 +105,7 @@ impl Loop {
 }
 
 #[test]
-fn few_requests_under_way_share_their_rounds_when_the_client_is_quick() {
+fn linger_batches_the_in_flight_requests_of_a_fast_client_into_one_sync() {
     for (making, sync) in [(20, 150), (60, 300), (100, 800)] {
         let quick = Loop { depth: 5, making, sync, each: 40 };
         let (waits, does_not) = (quick.run(Some(Linger::default())), quick.run(None));
@@ -116,7 +116,7 @@ fn few_requests_under_way_share_their_rounds_when_the_client_is_quick() {
 }
 
 #[test]
-fn a_client_that_takes_longer_than_a_round_loses_little_by_waits() {
+fn linger_costs_a_slow_client_little_throughput() {
     for (making, sync) in [(150, 150), (150, 300), (250, 300), (400, 150)] {
         let slow = Loop { depth: 5, making, sync, each: 40 };
         let (waits, does_not) = (slow.run(Some(Linger::default())), slow.run(None));
@@ -125,7 +125,7 @@ fn a_client_that_takes_longer_than_a_round_loses_little_by_waits() {
 }
 
 #[test]
-fn many_connections_with_one_request_each_share_their_rounds() {
+fn many_connections_with_one_request_each_share_one_sync() {
     let many = Loop { depth: 64, making: 3, sync: 200, each: 1 };
     let outcome = many.run(Some(Linger::default()));
     assert!(outcome.appends > 63.0, "{}", outcome.appends);

@@ -110,7 +110,7 @@ fn a_writer_that_stalls_within_a_commit_does_not_roll_the_table_back() {
 }
 
 #[test]
-fn a_commit_that_conflicts_with_its_own_repetition_is_committed() {
+fn a_commit_that_conflicts_with_its_own_retry_succeeds() {
     with_writers(|mut writer, _, path| async move {
         append(&mut writer, 1..=1).await;
         let Commit { files, table, .. } = prepare(&writer.current().await.expect("loaded"), 2);

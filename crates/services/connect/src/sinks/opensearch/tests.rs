@@ -15,7 +15,7 @@ fn result(action: &str, status: u16, kind: &str, reason: &str) -> Value {
 }
 
 #[test]
-fn only_a_fault_of_the_document_rejects_it() {
+fn only_document_errors_reject_a_document_and_others_fail_the_request() {
     let rejected =
         |item: Value| rejected_documents(json!({ "items": [item] }).to_string().as_bytes(), 1);
     for (action, status) in [("index", 201), ("delete", 404), ("create", 409)] {

@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_long_pipes_fit_and_stay_distinct() {
+    fn slot_names_for_long_pipe_names_fit_the_limit_and_stay_distinct() {
         assert_eq!(default_name("EU-shop"), "keld_eu_shop");
         assert_eq!(companion_name("keld_shop", "inserts"), "keld_shop-inserts");
         let [one, two] = ["1", "2"].map(|end| default_name(&format!("{}{end}", "a".repeat(57))));

@@ -127,7 +127,7 @@ fn preferred_leaders_are_elected() {
 /// Tests that a write with `acks=all` fails with the expected error while two of three replicas are
 /// down, and that writes resume when the replicas return.
 #[test]
-fn too_few_replicas_refuse_acks_of_all() {
+fn acks_all_is_rejected_below_min_insync_replicas() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let probe = unique("probe");
     let brokers = stage.cluster.brokers();
@@ -159,7 +159,7 @@ fn too_few_replicas_refuse_acks_of_all() {
 /// A node that was down while a topic was deleted and recreated does not serve the old records in
 /// the new topic.
 #[test]
-fn a_topic_is_made_anew_while_a_replica_is_away() {
+fn a_topic_is_recreated_while_a_replica_is_offline() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (topic, brokers) = (unique("again"), stage.cluster.brokers());
     create(&stage.cluster, &topic, std::slice::from_ref(&brokers), &[]);
@@ -194,7 +194,7 @@ fn a_topic_is_made_anew_while_a_replica_is_away() {
 }
 
 #[test]
-fn replicas_are_taken_away_and_given_back() {
+fn the_replication_factor_is_lowered_and_raised_again() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let replicas = stage.cluster.await_in_sync(&stage.topic)[0].replicas.clone();
     // The leader is one of the removed replicas.

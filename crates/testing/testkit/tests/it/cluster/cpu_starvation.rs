@@ -80,7 +80,7 @@ impl Decisions {
 /// Tests that a cluster with the default timeouts stays stable while its CPUs are overloaded. No
 /// broker is fenced, no replica leaves the ISR, and no partition or quorum leader changes.
 #[test]
-fn nobody_is_taken_for_dead_on_a_starved_machine() {
+fn cpu_starvation_causes_no_fencing_isr_shrink_or_leader_change() {
     let plan = ClusterPlan::keld(3)
         .with("broker.session.timeout.ms", "9000")
         .with("broker.heartbeat.interval.ms", "2000")

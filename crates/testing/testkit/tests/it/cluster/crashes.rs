@@ -70,7 +70,7 @@ fn the_leader_is_stopped() {
 }
 
 #[test]
-fn the_leader_stands_still_for_longer_than_its_session() {
+fn the_leader_is_paused_for_longer_than_the_session_timeout() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
     let leader = stage.leader(0);
     stage.cluster.pause(leader);
@@ -104,7 +104,7 @@ fn the_active_controller_is_killed() {
 }
 
 #[test]
-fn the_active_controller_that_leads_is_killed() {
+fn the_active_controller_that_is_also_a_partition_leader_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
     let controller = stage.cluster.await_controller(None);
     let led = stage.cluster.await_in_sync(&stage.topic);
@@ -192,7 +192,7 @@ fn a_follower_is_killed_again_and_again() {
 /// Tests failover to a replica that has only just joined the ISR, and whose high watermark may
 /// therefore be stale.
 #[test]
-fn leaders_die_as_soon_as_others_are_in_sync_again() {
+fn the_leader_is_killed_right_after_a_follower_rejoins_the_isr() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     for _ in 0..3 {
         let (leader, follower) = (stage.leader(0), stage.follower(0));
@@ -209,7 +209,7 @@ fn leaders_die_as_soon_as_others_are_in_sync_again() {
 }
 
 #[test]
-fn a_follower_stands_still_for_longer_than_it_may_lag() {
+fn a_paused_follower_leaves_the_isr_and_rejoins() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
     let controller = stage.cluster.await_controller(None);
     let brokers = stage.cluster.brokers();
@@ -226,7 +226,7 @@ fn a_follower_stands_still_for_longer_than_it_may_lag() {
 }
 
 #[test]
-fn all_brokers_stand_still_and_go_on() {
+fn all_brokers_are_paused_and_resumed() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
     let ids = stage.cluster.ids();
     ids.iter().for_each(|id| stage.cluster.pause(*id));

@@ -60,7 +60,7 @@ fn kill_follower(stage: &mut Stage) -> (i32, PathBuf) {
 }
 
 #[test]
-fn a_followers_segment_is_cut_short() {
+fn a_followers_segment_is_truncated() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (follower, folder) = kill_follower(&mut stage);
     let segment = last_segment(&folder);
@@ -82,7 +82,7 @@ fn a_followers_segment_is_cut_short() {
 /// The other replicas continue while a follower's log is corrupt. Once the corrupt
 /// replica is deleted, the follower copies everything from the leader.
 #[test]
-fn a_followers_segment_is_damaged() {
+fn a_followers_segment_is_corrupted() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (follower, folder) = kill_follower(&mut stage);
     let segment = last_segment(&folder);

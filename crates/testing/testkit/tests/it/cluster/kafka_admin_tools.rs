@@ -244,7 +244,7 @@ fn replicas_are_moved_at_a_throttled_rate_by_kafkas_tool() {
 /// Tests that Kafka's tools report the topics affected by a lost broker, and that each leader
 /// election they request either succeeds or fails with a reason.
 #[test]
-fn leaders_are_elected_and_a_lost_broker_is_told_of_by_kafkas_tools() {
+fn kafka_tools_elect_leaders_and_report_partitions_of_a_lost_broker() {
     let mut desk = Desk::started();
     let [two, strict, lone] = ["two", "strict", "lone"].map(unique);
     let create = |topic: &str, rest: &str| format!("--create --topic {topic} {rest}");

@@ -28,7 +28,7 @@ fn until_equal(cluster: &TestCluster, ids: &[i32], topic: &str, source: &str) {
 }
 
 #[test]
-fn mirrors_go_on_while_their_leaders_die() {
+fn mirroring_continues_when_mirror_leaders_are_killed() {
     let _share = share();
     let source = alone("d2VzdC13ZXN0LXdlc3QtMg");
     let mut cluster = ok(TestCluster::start(ClusterPlan::keld(3)));
@@ -74,7 +74,7 @@ fn until_told(link: &str, at: &str, words: &str) {
 /// Apache Kafka can run on cluster metadata that contains Keld's cluster links, and records that
 /// clients write to a mirror topic under Kafka are not lost.
 #[test]
-fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
+fn a_cluster_with_mirror_topics_migrates_to_kafka_and_back() {
     let _share = share();
     let mut plan = ClusterPlan::keld_with_dedicated_controller(1);
     for name in

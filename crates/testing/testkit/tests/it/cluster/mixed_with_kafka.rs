@@ -60,13 +60,13 @@ fn leaders_move(mut stage: Stage) {
 }
 
 #[test]
-fn brokers_of_keld_join_a_controller_and_a_broker_of_kafka() {
+fn keld_brokers_join_a_kafka_cluster() {
     let _turn = turn();
     leaders_move(joined(Broker::Kafka, Broker::Keld));
 }
 
 #[test]
-fn brokers_of_kafka_join_a_controller_and_a_broker_of_keld() {
+fn kafka_brokers_join_a_keld_cluster() {
     let _turn = turn();
     leaders_move(joined(Broker::Keld, Broker::Kafka));
 }
@@ -74,7 +74,7 @@ fn brokers_of_kafka_join_a_controller_and_a_broker_of_keld() {
 /// Tests a rolling migration from an older Kafka release to Keld and back. The cluster stays at
 /// that release's metadata version.
 #[test]
-fn a_cluster_of_older_kafka_becomes_one_of_keld_and_kafka_again() {
+fn rolling_migration_from_older_kafka_to_keld_and_back() {
     let _turn = turn();
     let nodes = vec![NodePlan::new(Broker::OlderKafka, Roles::Both); 3];
     let mut stage = Stage::start(ClusterPlan::new(nodes)).with(Client::Java);

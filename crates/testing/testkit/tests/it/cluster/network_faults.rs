@@ -47,12 +47,12 @@ fn leader_is_cut_off(cut: Cut) {
 }
 
 #[test]
-fn the_leader_is_not_heard() {
+fn outbound_traffic_of_the_leader_is_blocked() {
     leader_is_cut_off(Cut::Sends);
 }
 
 #[test]
-fn the_leader_hears_nothing() {
+fn inbound_traffic_of_the_leader_is_blocked() {
     leader_is_cut_off(Cut::Receives);
 }
 
@@ -111,7 +111,7 @@ fn connections_break_again_and_again() {
 }
 
 #[test]
-fn links_are_slow() {
+fn network_latency_causes_no_leader_change() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
     stage.cluster.network().delay(Duration::from_millis(40));
     let leaders: Vec<i32> = (0..3).map(|partition| stage.leader(partition)).collect();

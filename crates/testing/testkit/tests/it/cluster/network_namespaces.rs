@@ -52,7 +52,7 @@ fn is_unplugged(mut stage: Stage, node: i32) {
 /// controller is paused and cannot elect a successor. If they still named the dead leader, clients
 /// would go there and not refresh their metadata for a while.
 #[test]
-fn a_killed_leader_is_named_to_nobody_while_the_controller_stands_still() {
+fn metadata_omits_a_killed_leader_while_the_controller_is_paused() {
     on_switch(|| {
         let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3).on_switch());
         let controller = stage.cluster.await_controller(None);
@@ -114,17 +114,17 @@ fn one_direction_is_lost(leader_sends: bool) {
 }
 
 #[test]
-fn what_the_leader_sends_is_lost() {
+fn outbound_packets_of_the_leader_are_dropped() {
     on_switch(|| one_direction_is_lost(true));
 }
 
 #[test]
-fn what_the_leader_is_sent_is_lost() {
+fn inbound_packets_of_the_leader_are_dropped() {
     on_switch(|| one_direction_is_lost(false));
 }
 
 #[test]
-fn a_loose_plug_goes_out_and_in() {
+fn the_leaders_network_link_flaps() {
     on_switch(|| {
         let mut stage = stage(3);
         let node = stage.leader(0);
@@ -141,7 +141,7 @@ fn a_loose_plug_goes_out_and_in() {
 
 /// All nodes are isolated for longer than the session timeout, and then recover.
 #[test]
-fn all_plugs_are_pulled_at_once() {
+fn all_nodes_are_unplugged_at_once() {
     on_switch(|| {
         let mut stage = stage(3);
         let ids = stage.cluster.ids();
@@ -155,7 +155,7 @@ fn all_plugs_are_pulled_at_once() {
 
 /// Partitions two of five nodes, including the active controller, from the other three.
 #[test]
-fn five_nodes_are_split() {
+fn a_network_partition_isolates_two_of_five_nodes_including_the_controller() {
     on_switch(|| {
         let mut stage = stage(5);
         let ids = stage.cluster.ids();

@@ -28,7 +28,7 @@ fn stands_still(stage: &mut Stage, node: i32) {
 }
 
 #[test]
-fn the_leader_stands_still_for_15_seconds() {
+fn the_leader_is_paused_for_15_seconds() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3)).with(Client::Java);
     let leader = stage.leader(0);
     stands_still(&mut stage, leader);
@@ -37,7 +37,7 @@ fn the_leader_stands_still_for_15_seconds() {
 }
 
 #[test]
-fn the_active_controller_that_leads_stands_still_for_15_seconds() {
+fn the_active_controller_that_is_also_a_partition_leader_is_paused_for_15_seconds() {
     let mut stage = Stage::start(ClusterPlan::keld(3)).with(Client::Java);
     let controller = stage.cluster.await_controller(None);
     stands_still(&mut stage, controller);
@@ -47,7 +47,7 @@ fn the_active_controller_that_leads_stands_still_for_15_seconds() {
 }
 
 #[test]
-fn the_active_controller_stands_still_for_15_seconds() {
+fn the_active_controller_is_paused_for_15_seconds() {
     let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller); 3];
     nodes.extend(vec![NodePlan::new(Broker::Keld, Roles::Broker); 3]);
     let mut stage = Stage::start(ClusterPlan::new(nodes)).with(Client::Java);
@@ -66,7 +66,7 @@ fn the_active_controller_stands_still_for_15_seconds() {
 }
 
 #[test]
-fn a_follower_stands_still_for_15_seconds() {
+fn a_follower_is_paused_for_15_seconds() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (leader, follower) = (stage.leader(0), stage.follower(0));
     stage.cluster.pause(follower);
@@ -82,7 +82,7 @@ fn a_follower_stands_still_for_15_seconds() {
 
 /// Two of five brokers pause together and resume one at a time.
 #[test]
-fn two_of_five_brokers_stand_still_for_15_seconds() {
+fn two_of_five_brokers_are_paused_for_15_seconds() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(5));
     // Partition 0 keeps two replicas of its three, the others at least one.
     let states = stage.cluster.await_in_sync(&stage.topic);
@@ -105,7 +105,7 @@ fn two_of_five_brokers_stand_still_for_15_seconds() {
 /// Tests that a partition leader is not fenced when its process is paused for three quarters of the
 /// time, as on an overloaded host.
 #[test]
-fn a_leader_that_runs_in_fits_stays_the_leader() {
+fn a_leader_keeps_leadership_through_repeated_short_pauses() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let before = stage.cluster.await_in_sync(&stage.topic);
     let leader = stage.leader(0);

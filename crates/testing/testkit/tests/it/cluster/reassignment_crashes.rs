@@ -65,7 +65,7 @@ impl Move {
 }
 
 #[test]
-fn the_leader_is_killed_while_its_partition_moves() {
+fn the_leader_is_killed_during_a_reassignment() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let moving = Move::held_up(&stage);
     stage.flows();
@@ -80,7 +80,7 @@ fn the_leader_is_killed_while_its_partition_moves() {
 }
 
 #[test]
-fn the_broker_that_a_partition_moves_to_is_killed() {
+fn the_destination_broker_is_killed_during_a_reassignment() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let moving = Move::held_up(&stage);
     stage.cluster.kill(moving.newcomer);
@@ -96,7 +96,7 @@ fn the_broker_that_a_partition_moves_to_is_killed() {
 /// A reassignment completes although its destination broker loses its partial copy and must start
 /// again.
 #[test]
-fn the_broker_that_a_partition_moves_to_is_wiped() {
+fn the_destination_broker_is_wiped_during_a_reassignment() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let moving = Move::held_up(&stage);
     stage.cluster.kill(moving.newcomer);
@@ -110,7 +110,7 @@ fn the_broker_that_a_partition_moves_to_is_wiped() {
 
 /// If the active controller is killed during a partition reassignment, the next one completes it.
 #[test]
-fn the_controller_is_killed_while_a_partition_moves() {
+fn the_controller_is_killed_during_a_reassignment() {
     let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller); 3];
     nodes.extend(vec![NodePlan::new(Broker::Keld, Roles::Broker); 4]);
     let mut stage = Stage::start(ClusterPlan::new(nodes));
@@ -130,7 +130,7 @@ fn the_controller_is_killed_while_a_partition_moves() {
 
 /// A node that was down while partitions were assigned to it hosts them after it restarts.
 #[test]
-fn partitions_are_added_while_a_replica_is_away() {
+fn partitions_are_added_while_a_replica_is_offline() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let away = stage.leader(0);
     stage.cluster.kill(away);

@@ -30,7 +30,7 @@ fn is_refused(stage: &mut Stage, id: i32, words: &[&str]) {
 }
 
 #[test]
-fn a_second_broker_of_one_id_is_refused() {
+fn a_broker_with_a_duplicate_id_is_rejected() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let id = stage.cluster.prepare_node(&stranger(&[("node.id", "3")]));
     is_refused(&mut stage, id, &["DUPLICATE_BROKER_REGISTRATION"]);

@@ -125,7 +125,7 @@ fn await_even(cluster: &TestCluster, brokers: &[i32], topics: &[&str]) -> f64 {
 }
 
 #[test]
-fn three_brokers_become_five_and_three_again_under_load() {
+fn the_cluster_scales_from_three_to_five_brokers_and_back_under_load() {
     let share = share();
     // The balancer would take a broker that a loaded machine fences three times for flapping.
     let plan = quick_balancer().with("broker.session.timeout.ms", "60000");
@@ -195,7 +195,7 @@ fn three_brokers_become_five_and_three_again_under_load() {
 }
 
 #[test]
-fn moves_are_advised_throttled_and_adopted_by_the_next_elected_broker() {
+fn reassignments_are_advised_throttled_and_resumed_after_balancer_failover() {
     let _share = share();
     let plan = quick_balancer().with("min.insync.replicas", "1").with("keld.balancer.mode", "off");
     let plan =

@@ -40,7 +40,7 @@ fn await_handled(driver: &mut Driver, rounds: usize) {
 }
 
 #[test]
-fn a_share_group_goes_on_while_each_broker_dies() {
+fn a_share_group_keeps_consuming_while_each_broker_is_killed_in_turn() {
     let _share = share();
     let plan = ClusterPlan::keld(3)
         .with("share.coordinator.state.topic.num.partitions", "3")

@@ -282,7 +282,7 @@ fn home_without_brokers() -> tempfile::TempDir {
 }
 
 #[test]
-fn other_sites_and_unknown_users_are_rejected() {
+fn cross_origin_requests_and_unknown_users_are_rejected() {
     let home = home_without_brokers();
     let console = ConsoleProcess::start(home.path(), &["--allowed-host", "tools.example"]);
     let address = &console.address;

@@ -55,7 +55,7 @@ mod tests {
     use super::matches;
 
     #[test]
-    fn stars_stand_for_any_text() {
+    fn a_wildcard_matches_any_text() {
         assert!(matches("a*c", "abbc"));
         assert!(matches("*", ""));
         assert!(matches("a", "a"));

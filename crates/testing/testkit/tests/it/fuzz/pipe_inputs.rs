@@ -19,7 +19,7 @@ fn written(event: Event) -> String {
 }
 
 #[test]
-fn events_of_programs() {
+fn json_and_otlp_events() {
     let samples = texts(&[
         r#"{"ts":"2026-12-24T12:00:00.123+02:00","level":" Error","msg":"żółw","attrs":{"a":[1]}}"#,
         r#"[{"created":1798113600.5,"levelname":"INFO","levelno":20},{"level":30,"severity":"debug"}]"#,
@@ -49,7 +49,7 @@ fn events_of_programs() {
 }
 
 #[test]
-fn lines_of_machines() {
+fn syslog_messages_and_log_lines() {
     let samples = texts(&[
         "<11>1 2026-12-24T12:00:00.5Z host app 5 id [a b=\"ż\\]\"][c] \u{feff}full\n",
         "<11>Dec  4 12:00:00 host cron[5]: żółw\n",
@@ -69,7 +69,7 @@ fn lines_of_machines() {
 }
 
 #[test]
-fn changes_of_databases() {
+fn pgoutput_messages() {
     let cells = [
         (1009_u32, "{a,\"b\\\"\",NULL}"),
         (1083, "12:00:00.5"),
@@ -92,7 +92,7 @@ fn changes_of_databases() {
 }
 
 #[test]
-fn steps() {
+fn transform_definitions() {
     let samples = texts(&[
         "filter .a[0].ż != 'b' and not (.c > 1.5 or key = d)",
         "mask .attrs.card keep 4 '[0-9]+'",

@@ -39,7 +39,7 @@ fn json(bootstrap: &str, line: &str) -> Value {
 }
 
 #[test]
-fn workloads_need_attention_without_blocking_a_restart() {
+fn workload_warnings_are_reported_without_blocking_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().display().to_string();
     let options =

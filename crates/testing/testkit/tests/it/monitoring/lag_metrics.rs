@@ -75,7 +75,7 @@ fn own(metric: &str, group: &str, kind: &str, topic: &str) -> String {
 }
 
 #[test]
-fn lag_equals_that_of_kafkas_tools_and_is_never_guessed() {
+fn lag_matches_kafka_tools_and_is_never_guessed() {
     // With several controllers, the nodes would have to be super users.
     let roles = [Roles::Both, Roles::Broker, Roles::Broker];
     let plan = ClusterPlan::new(roles.map(|roles| NodePlan::new(Broker::Keld, roles)).into())

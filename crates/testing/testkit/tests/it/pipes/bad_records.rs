@@ -39,7 +39,7 @@ fn export(at: &str, request: &Value) -> (u16, Value) {
 }
 
 #[test]
-fn an_oversized_record_stops_no_source() {
+fn an_oversized_record_does_not_stop_a_source() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path());
     let start = |pipe: &str, setting: &str| {
@@ -76,7 +76,7 @@ fn an_oversized_record_stops_no_source() {
 }
 
 #[test]
-fn a_record_that_the_broker_rejects_stops_no_pipe() {
+fn a_record_that_the_broker_rejects_does_not_stop_a_pipe() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path());
     // Only the broker applies this limit, and it rejects the whole batch for one record.

@@ -27,7 +27,7 @@ fn decoded(node: &TestNode, topic: &str) -> Result<String, String> {
 }
 
 #[test]
-fn produce_and_the_file_source_read_tables_and_arrays() {
+fn produce_and_the_file_source_read_csv_and_json_arrays() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path());
     let file = |name: &str, bytes: &[u8]| {

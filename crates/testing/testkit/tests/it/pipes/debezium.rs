@@ -68,7 +68,7 @@ fn events(node: &TestNode, topic: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_pipe_tells_what_debezium_tells() {
+fn cdc_events_match_debezium() {
     let [root, data] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
     let database = Database::start(data.path());
     let columns: String = (0..).zip(COLUMNS).map(|(at, (of, _))| format!(", c{at} {of}")).collect();

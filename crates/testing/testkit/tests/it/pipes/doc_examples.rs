@@ -79,7 +79,7 @@ fn program(url: &str) -> Result<(), String> {
 }
 
 #[test]
-fn the_recipes_for_events_work_as_they_stand() {
+fn the_documented_event_recipes_work_as_written() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node(folder.path());
     let mut page = PAGE.to_owned();

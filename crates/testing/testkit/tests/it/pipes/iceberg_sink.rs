@@ -59,7 +59,7 @@ const ROUNDS: usize = 10;
 const RECORDS: usize = 400;
 
 #[test]
-fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
+fn tables_have_each_record_exactly_once_across_node_kills() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut reader = Reader::start();
     let mut node = node(folder.path());

@@ -79,7 +79,7 @@ fn numbers(texts: &[String]) -> BTreeMap<u64, u32> {
 }
 
 #[test]
-fn lines_and_events_are_whole_after_the_node_was_killed() {
+fn no_lines_or_events_are_lost_when_the_node_is_killed() {
     let root = tempfile::tempdir().expect("a folder");
     let (logs, out) = (root.path().join("logs"), root.path().join("out"));
     fs::create_dir_all(&logs).expect("made");
@@ -175,7 +175,7 @@ fn lines_and_events_are_whole_after_the_node_was_killed() {
 }
 
 #[test]
-fn another_node_goes_on_with_the_next_event() {
+fn a_pipe_fails_over_to_another_node_and_resumes_at_the_next_event() {
     let plan = ClusterPlan::keld(3)
         .with("keld.pipes.enable", "true")
         .with("transaction.state.log.replication.factor", "3");

@@ -40,7 +40,7 @@ fn added_up(lines: &[String]) -> (BTreeMap<i64, String>, BTreeMap<String, usize>
 }
 
 #[test]
-fn tables_are_followed_change_by_change_through_kills() {
+fn cdc_captures_every_change_across_kills() {
     let (root, data) =
         (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let mut database = Database::start(data.path());

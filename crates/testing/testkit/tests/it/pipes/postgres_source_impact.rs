@@ -163,7 +163,7 @@ fn the_publication_of_an_earlier_release_is_repaired_without_losing_a_change() {
 }
 
 #[test]
-fn a_pipe_without_a_superuser_follows_changes_of_keys_and_of_its_table_list() {
+fn a_non_superuser_pipe_handles_primary_key_and_table_list_changes() {
     let test = Fixture::start(&format!(
         "CREATE USER app REPLICATION PASSWORD '{PASSWORD}'; GRANT CREATE ON DATABASE postgres TO app; \
          GRANT CREATE ON SCHEMA public TO app; SET ROLE app; \

@@ -8,7 +8,7 @@ use keld_testkit::{Client, Serializer, eventually};
 use serde_json::{Value, json};
 
 #[test]
-fn events_are_written_by_the_latest_schema_of_a_subject() {
+fn events_are_encoded_with_the_latest_schema_of_a_subject() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node_with(folder.path(), &[("keld.registry.listeners", "http://127.0.0.1:0")]);
     let registry = registry(&node);

@@ -47,7 +47,7 @@ fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked
 }
 
 #[test]
-fn a_sink_that_fails_gets_everything_and_what_it_refuses_is_kept() {
+fn the_http_sink_retries_failures_and_dead_letters_rejected_records() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut node = node(folder.path());
     let listener = TcpListener::bind("127.0.0.1:0").expect("listens");
@@ -222,7 +222,7 @@ fn opensearch_has_each_document_once_after_it_was_killed() {
 }
 
 #[test]
-fn a_client_of_kafka_connect_manages_pipes() {
+fn a_kafka_connect_client_manages_pipes() {
     let at = format!("127.0.0.1:{}", free_port().expect("a port"));
     let options = NodeOptions::default()
         .with("keld.pipes.enable", "true")

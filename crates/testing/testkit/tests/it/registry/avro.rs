@@ -161,7 +161,7 @@ fn ask(lines: &[String]) -> Vec<String> {
 }
 
 #[test]
-fn apache_avro_agrees_about_texts_and_compatibility() {
+fn canonical_forms_and_compatibility_match_apache_avro() {
     let table = include_str!("../../../../../formats/schemas/tests/pairs/avro.txt");
     let table: Vec<&str> = table.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let mut lines: Vec<String> = Vec::new();

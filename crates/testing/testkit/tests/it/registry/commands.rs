@@ -67,7 +67,7 @@ fn the_command_line_reads_and_writes_every_format() {
 }
 
 #[test]
-fn what_cannot_be_kept_is_refused_and_leaves_nothing() {
+fn schemas_that_cannot_be_stored_are_rejected_without_side_effects() {
     let node = node_with_registry();
     let at = registry(&node);
     let ask = |method: &str, path: &str, body: &Value| {

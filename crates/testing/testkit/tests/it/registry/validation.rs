@@ -5,7 +5,7 @@ use keld_testkit::{Client, Serializer};
 use serde_json::{Value, json};
 
 #[test]
-fn brokers_take_what_serializers_write_and_refuse_the_rest() {
+fn brokers_accept_serializer_output_and_reject_invalid_values() {
     let node = node_with_registry();
     let python = Serializer::ConfluentPython;
     let mut serializer = python.start(&format!("http://{}", registry(&node))).expect("starts");

@@ -12,7 +12,7 @@ use std::time::Duration;
 const BEGUN: [u8; 6] = [22, 3, 1, 2, 0, 1];
 
 #[test]
-fn half_handshakes_and_other_protocols_disturb_nobody() {
+fn partial_handshakes_and_wrong_protocols_do_not_affect_other_clients() {
     let place = SecuredNode::start();
     let (tls, login) = (place.address("TLS"), place.address("LOGIN"));
 

@@ -29,7 +29,7 @@ fn await_leaders(node: &TestNode, topic: &str, wanted: [(i32, usize); 2]) {
 }
 
 #[test]
-fn keld_and_kafka_replicate_by_mutual_tls_and_survive_a_loss() {
+fn keld_and_kafka_replicate_over_mtls_and_survive_a_node_failure() {
     let mut nodes: Vec<TestNode> = [Broker::Keld, Broker::Keld, Broker::Kafka]
         .map(|kind| TestNode::prepared(kind, NodeOptions::default()).expect("a node"))
         .into();

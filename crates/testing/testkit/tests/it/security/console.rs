@@ -6,7 +6,7 @@ use crate::console::{Visitor, console, keld};
 use serde_json::json;
 
 #[test]
-fn whoever_may_not_read_a_topic_by_the_protocol_does_not_read_it_in_the_console() {
+fn the_console_enforces_topic_acls() {
     let place = SecuredNode::start_with(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:root"),

@@ -19,7 +19,7 @@ fn token_of(output: &str) -> (String, String) {
 }
 
 #[test]
-fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
+fn delegation_tokens_authenticate_clients_and_scram_sessions_reauthenticate() {
     let place = SecuredNode::start_with(&[
         ("delegation.token.secret.key", KEY),
         ("listener.name.login.scram-sha-512.connections.max.reauth.ms", "2000"),

@@ -101,7 +101,7 @@ fn poll() -> String {
 }
 
 #[test]
-fn held_state_follows_the_callers_password_and_acls() {
+fn sessions_streams_and_consumers_honour_password_and_acl_changes() {
     let node = SecuredNode::start_with(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS"),

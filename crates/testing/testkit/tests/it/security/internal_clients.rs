@@ -48,7 +48,7 @@ fn closed() -> (TestNode, String) {
 }
 
 #[test]
-fn the_registry_and_the_audit_log_get_in_where_strangers_do_not() {
+fn the_registry_and_audit_log_are_authorized_while_anonymous_clients_are_denied() {
     let (mut node, inner) = closed();
     let (is_good, output) = keld(&["topic", "create", "orders", "-b", &node.bootstrap()]);
     assert!(!is_good && output.contains("uthoriz"), "{output}");

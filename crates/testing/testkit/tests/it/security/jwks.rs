@@ -111,7 +111,7 @@ fn log_in(address: &str, token: &str) {
 }
 
 #[test]
-fn keys_are_got_by_https_and_got_again_for_new_tokens_but_not_for_each() {
+fn keys_are_fetched_over_https_and_refresh_on_unknown_keys_is_rate_limited() {
     let port = free_port().expect("a port");
     let url = format!("https://localhost:{port}/keys");
     let trust = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \

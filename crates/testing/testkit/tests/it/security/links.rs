@@ -66,7 +66,7 @@ fn flip(node: &TestNode, partition: &str, value: &str) {
 }
 
 #[test]
-fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
+fn a_link_mirrors_schemas_and_acls_from_a_secured_source_and_both_clusters_write() {
     let west = SecuredNode::start_with(&OPTIONS);
     let options =
         OPTIONS.iter().fold(NodeOptions::default(), |all, (name, value)| all.with(name, value));

@@ -27,7 +27,7 @@ pub(super) fn join(first: &TestNode, options: NodeOptions) -> TestNode {
 /// Tests that a tool with the wrong security settings gets an error that names the setting to
 /// change. These errors are not retried, so each is reported without a wait.
 #[test]
-fn a_tool_with_the_wrong_protocol_is_told_what_to_set() {
+fn a_wrong_security_protocol_gives_a_tool_an_actionable_error() {
     let place = SecuredNode::start_with(&[("listener.name.open.sasl.enabled.mechanisms", "PLAIN")]);
     let trust = format!("ssl.truststore.location={}", place.certificate("ca"));
     let list = |address: &str, protocol: &str, mechanism: &str| {
@@ -82,7 +82,7 @@ fn a_tool_with_the_wrong_protocol_is_told_what_to_set() {
 }
 
 #[test]
-fn nodes_that_reject_each_other_name_the_super_users_line() {
+fn nodes_that_reject_each_other_log_the_super_users_fix() {
     let options = NodeOptions::default()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:admin");
@@ -101,7 +101,7 @@ fn nodes_that_reject_each_other_name_the_super_users_line() {
 }
 
 #[test]
-fn the_jaas_file_names_the_nodes_principal_or_the_line_of_its_error() {
+fn the_node_principal_comes_from_the_jaas_file_and_errors_give_the_line() {
     let directory = tempfile::tempdir().expect("a directory");
     let [properties, jaas, data] =
         ["server.properties", "jaas.conf", "data"].map(|name| directory.path().join(name));

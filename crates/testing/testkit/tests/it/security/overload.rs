@@ -161,7 +161,7 @@ fn guess(address: &str) {
 }
 
 #[test]
-fn a_node_with_256_mb_serves_a_normal_client_while_others_do_their_worst() {
+fn a_node_with_256_mb_serves_a_normal_client_despite_abusive_clients() {
     let place = SecuredNode::start_with(&[
         ("queued.max.request.bytes", REQUEST_BYTES_MAX),
         ("socket.request.max.bytes", REQUEST_BYTES_MAX),

@@ -90,7 +90,7 @@ fn is_served_until(connection: &mut Connection, until_ms: i64) {
 }
 
 #[test]
-fn a_login_ends_with_its_time_or_its_token_and_is_renewed_only_as_it_was() {
+fn sessions_expire_and_reauthentication_requires_the_same_principal_and_mechanism() {
     let lifetime = LIFETIME_MS.to_string();
     let place = SecuredNode::start_with(&[(
         "listener.name.open.plain.connections.max.reauth.ms",

@@ -14,7 +14,7 @@ use std::time::Duration;
 const SECRET: &str = "very-secret";
 
 #[test]
-fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere() {
+fn the_connect_rest_api_neither_shows_secrets_nor_sends_them_elsewhere() {
     let at = format!("127.0.0.1:{}", free_port().expect("a port"));
     let options = NodeOptions::default()
         .with("keld.pipes.enable", "true")
@@ -79,7 +79,7 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
 }
 
 #[test]
-fn pages_of_other_sites_register_no_schemas() {
+fn cross_origin_requests_cannot_register_schemas() {
     let node = node_with_registry();
     let at = registry(&node);
     for (subject, host, origin, site, wanted) in [
@@ -102,7 +102,7 @@ fn pages_of_other_sites_register_no_schemas() {
 }
 
 #[test]
-fn the_rest_proxy_serves_nobody_without_a_login_and_keeps_no_huge_pattern() {
+fn the_rest_proxy_requires_authentication_and_rejects_huge_topic_patterns() {
     let place = SecuredNode::start();
     let at = http(&place.node);
     let asked = |login: &str, start: &str, body: &str| {

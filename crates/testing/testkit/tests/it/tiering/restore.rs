@@ -144,7 +144,7 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_wiped_cluster_comes_back_from_the_bucket() {
+fn a_wiped_cluster_is_restored_from_the_bucket() {
     let store = tempfile::tempdir().expect("a directory");
     let options = [
         ("keld.remote.location", store.path().to_str().expect("UTF-8")),
@@ -317,7 +317,7 @@ fn with_fault(path: &Path, damage: Option<fn(&mut Vec<u8>)>, check: impl FnOnce(
 }
 
 #[test]
-fn one_topic_is_restored_into_another_cluster_and_faults_are_named() {
+fn one_topic_is_restored_into_another_cluster_and_faults_are_reported() {
     let root = tempfile::tempdir().expect("a directory");
     let store = root.path().join("store");
     let options = [

@@ -125,7 +125,7 @@ async fn copy(client: Client) {
 }
 
 #[test]
-fn copies_in_both_generations() {
+fn transactional_copy_works_with_transaction_versions_1_and_2() {
     for level in [1, 2] {
         let node = node(level);
         let runtime = OsRuntime::start(1, 2).expect("threads");

@@ -25,7 +25,7 @@ fn described(node: &TestNode, id: &str) -> TransactionState {
 }
 
 #[test]
-fn a_transaction_that_others_end_does_not_time_out() {
+fn a_two_phase_commit_transaction_does_not_time_out() {
     let options = NodeOptions::default()
         .with("unstable.api.versions.enable", "true")
         .with("transaction.two.phase.commit.enable", "true")

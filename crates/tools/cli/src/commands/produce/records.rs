@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_json_keep_their_partition_when_asked_to_and_come_from_one_topic() {
+    fn json_lines_keep_their_partition_on_request_and_must_share_one_topic() {
         let line = |topic: &str| format!(r#"{{"topic":"{topic}","partition":3,"value":"v"}}"#);
         let partition = |arguments: &[&str]| {
             let verb = verb(arguments);

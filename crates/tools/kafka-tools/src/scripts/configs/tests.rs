@@ -19,7 +19,7 @@ fn values_in_brackets_keep_their_commas() {
 }
 
 #[test]
-fn entities_are_named_in_two_ways() {
+fn entities_are_selected_by_shorthand_or_entity_type_and_validated() {
     let resource = |arguments: &[&str]| match entity(&parse(arguments)) {
         Ok(ConfigTarget::Resource(found)) => found,
         _other => panic!("no resource"),

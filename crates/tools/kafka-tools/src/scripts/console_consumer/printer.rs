@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_kafkas() {
+    fn printed_columns_match_kafka() {
         let all = [
             ("print.timestamp", "true"),
             ("print.partition", "true"),

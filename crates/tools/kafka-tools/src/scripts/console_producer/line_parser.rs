@@ -181,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_a_value_unless_told_otherwise() {
+    fn the_whole_line_is_the_value_by_default() {
         let record = parse(&[], "a\tb").expect("valid");
         assert_eq!((record.key, record.value), (None, Some(Bytes::from("a\tb"))));
     }
 
     #[test]
-    fn keys_headers_and_nulls_are_taken_apart() {
+    fn keys_headers_and_null_markers_are_parsed() {
         let settings = [
             ("parse.key", "true"),
             ("parse.headers", "true"),

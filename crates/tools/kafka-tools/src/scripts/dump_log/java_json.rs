@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_letters_are_written_as_java_does() {
+    fn numbers_and_strings_are_formatted_as_in_java() {
         for (value, expected) in [
             (0.0, "0.0"),
             (1.0, "1.0"),

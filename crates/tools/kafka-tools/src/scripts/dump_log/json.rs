@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_become_objects() {
+    fn dump_lines_are_converted_to_json_objects() {
         let line = "offset: 5 position: 17 CreateTime: -1 isvalid: true codec: zstd";
         let wanted = json!({
             "offset": 5, "position": 17, "CreateTime": -1, "isvalid": true, "codec": "zstd"

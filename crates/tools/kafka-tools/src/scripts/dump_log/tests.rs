@@ -92,7 +92,7 @@ fn messages_of_old_formats_are_dumped() {
 }
 
 #[test]
-fn damage_is_reported_and_not_hidden() {
+fn corruption_is_reported() {
     let mut flipped = log_bytes();
     let last = flipped.len() - 1;
     flipped[last] ^= 1;
@@ -168,7 +168,7 @@ fn producer_snapshots_are_dumped() {
 /// Checks that each record decoder decodes a record or reports why it cannot. The full comparison
 /// with Kafka's tool, for every record type, is in `keld-testkit`.
 #[test]
-fn decoders_read_records_or_say_why_not() {
+fn decoders_decode_records_or_report_the_error() {
     let log = |key: Option<&[u8]>, value: &[u8]| {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.append(5, key, Some(value), &[]).expect("fits");
@@ -198,7 +198,7 @@ fn decoders_read_records_or_say_why_not() {
 const INTEGER: &str = "org.apache.kafka.tools.api.IntegerDecoder";
 
 #[test]
-fn unknown_files_are_passed_over() {
+fn unknown_files_are_skipped() {
     let (outcome, out, err) = dump(&[("x.txt", Vec::new())], &[]);
     outcome.expect("passed over");
     assert_eq!(out, "Dumping x.txt\n");

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_that_make_no_sense_are_refused_in_kafkas_words() {
+    fn invalid_plans_are_rejected_with_kafka_error_messages() {
         let of = |partitions: &str| {
             plan(&format!("{{\"version\":1,\"partitions\":[{partitions}]}}")).expect_err("refused")
         };
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_and_brokers_are_lists_without_repetition() {
+    fn topic_and_broker_lists_reject_duplicates() {
         let text = r#"{"topics":[{"topic":"a"},{"topic":"b"}],"version":1}"#;
         assert_eq!(topics(text).expect("valid").len(), 2);
         let twice = r#"{"topics":[{"topic":"a"},{"topic":"a"}],"version":1}"#;

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_are_read_from_files_of_both_forms() {
+    fn plans_are_parsed_with_and_without_a_group_column() {
         let both = Plan::from([(partition("t", 0), 5), (partition("t", 1), 7)]);
         assert_eq!(read("t,0,5\nt,1,7\n", true), Ok(Some(both)));
         let of_group = Plan::from([(partition("t", 0), 5)]);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn what_spreadsheets_make_of_a_plan_reads_the_same() {
+    fn spreadsheet_csv_variants_parse_to_the_same_plan() {
         let plan = read("t,0,5\nt,1,7\n", true);
         for text in [
             "t;0;5\r\nt;1;7\r\n",

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_kafkas() {
+    fn tables_match_kafka() {
         let offset =
             ShareGroupOffset { start_offset: Offset::new(5), leader_epoch: 2, lag: Some(7) };
         let offsets = BTreeMap::from([(partition(0), Ok(Some(offset))), (partition(1), Ok(None))]);

@@ -206,7 +206,7 @@ mod tests {
     use keld_types::{BrokerId, TopicName};
 
     #[test]
-    fn tables_are_kafkas() {
+    fn tables_match_kafka() {
         let active = vec![("0".to_owned(), vec![0, 1]), ("1".to_owned(), vec![0])];
         let assignment = StreamsTasks { active, ..StreamsTasks::default() };
         let standby = vec![("1".to_owned(), vec![1])];

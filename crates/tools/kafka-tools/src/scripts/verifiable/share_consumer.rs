@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_that_never_end_or_never_count_are_refused() {
+    fn invalid_acknowledgement_patterns_are_rejected() {
         for (text, mode, reason) in [
             ("renew", "sync", "must contain at least one non-RENEW type"),
             ("accept", "auto", "requires --acknowledgement-mode"),

@@ -56,7 +56,7 @@ fn a_day_of_steady_load_causes_no_move() {
 }
 
 #[test]
-fn three_brokers_become_five_and_three_again_with_few_bytes() {
+fn scaling_from_three_brokers_to_five_and_back_copies_few_bytes() {
     let mut cluster = SimulatedCluster::new(3, 60);
     for index in 0..60 {
         cluster.log(index).bytes = GIB + u64::from(index.unsigned_abs()) * 37 % 60 * 50 * MIB;
@@ -130,7 +130,7 @@ fn leaders_move_before_replicas() {
 }
 
 #[test]
-fn a_rolling_restart_holds_the_balancer_still() {
+fn a_rolling_restart_pauses_the_balancer() {
     let mut cluster = SimulatedCluster::new(5, 20);
     cluster.start(6);
     for id in 1..=5 {
@@ -218,7 +218,7 @@ fn a_broker_that_keeps_dying_is_not_refilled_for_ever() {
 }
 
 #[test]
-fn a_manual_reassignment_holds_the_balancer_still() {
+fn a_manual_reassignment_pauses_the_balancer() {
     let mut cluster = with_new_broker();
     cluster.reassign(&name(0), Some(ids(&[1, 2, 4])));
     cluster.run(16);
@@ -299,7 +299,7 @@ fn moves_that_cannot_finish_are_cancelled() {
 }
 
 #[test]
-fn a_cluster_that_cannot_be_balanced_says_so_and_stops_moving() {
+fn a_cluster_that_cannot_be_balanced_is_reported_and_moves_stop() {
     let mut cluster = SimulatedCluster::new(5, 20);
     cluster.log(0).bytes = 200 * GIB;
     (0..20).for_each(|index| cluster.log(index).rate = 10_000);

@@ -179,7 +179,7 @@ fn a_partition_without_leader_names_the_brokers_to_restore() {
 }
 
 #[test]
-fn a_broker_that_runs_without_a_disk_needs_the_disk() {
+fn a_leaderless_partition_whose_eligible_leader_is_up_reports_a_missing_disk() {
     let mut lost = partition(0, -1, &[1, 2], &[]);
     lost.eligible_leader_replicas = Some(ids(&[1]));
     let findings = diagnose(&symptoms(vec![lost]));
@@ -202,7 +202,7 @@ fn too_few_in_sync_replicas_are_critical() {
 }
 
 #[test]
-fn more_in_sync_replicas_than_replicas_reject_no_writes() {
+fn min_isr_above_the_replication_factor_is_only_a_warning() {
     let mut symptoms = symptoms(vec![partition(0, 1, &[1], &[1])]);
     let findings = diagnose(&symptoms);
     assert_eq!(findings.len(), 1, "{findings:?}");
@@ -214,7 +214,7 @@ fn more_in_sync_replicas_than_replicas_reject_no_writes() {
 }
 
 #[test]
-fn a_failed_directory_is_not_a_lag() {
+fn a_failed_log_directory_is_reported_as_offline_and_not_as_lag() {
     let mut lost = partition(0, 1, &[1, 2, 3], &[1, 2]);
     lost.offline = ids(&[3]);
     let mut symptoms = symptoms(vec![lost]);
@@ -244,7 +244,7 @@ fn full_and_cordoned_directories_are_reported() {
 }
 
 #[test]
-fn a_silent_voter_is_reported_with_the_remaining_fault_tolerance() {
+fn a_lagging_voter_is_reported_with_the_remaining_fault_tolerance() {
     let mut symptoms = healthy();
     let voters = vec![voter(1, 50, 90_000), voter(2, 50, 89_900), voter(3, 20, 60_000)];
     symptoms.quorum = Ok(quorum(voters, vec![voter(4, 20, 10_000)]));
@@ -275,7 +275,7 @@ fn only_the_most_recent_entry_of_a_node_is_checked_for_stale_metadata() {
 }
 
 #[test]
-fn a_quorum_that_does_not_answer_is_critical() {
+fn a_failed_describe_quorum_request_is_critical() {
     let mut symptoms = healthy();
     let error = ApiError { code: ErrorCode::NOT_CONTROLLER, message: None };
     symptoms.quorum = Err(ClientError::Api { what: "DescribeQuorum".to_owned(), error });
@@ -286,7 +286,7 @@ fn a_quorum_that_does_not_answer_is_critical() {
 }
 
 #[test]
-fn damage_is_reported_first() {
+fn corruption_is_reported_first() {
     let mut symptoms = symptoms(vec![partition(0, 1, &[1, 2, 3], &[1])]);
     let mut damaged = directory(&[]);
     damaged.set_troubled(&[("t-0".to_owned(), "offsets 5 to 9 are gone".to_owned())]);
@@ -307,7 +307,7 @@ fn leaders_that_are_not_preferred_are_only_a_note() {
 /// Compares the findings with `three_findings.json`. A test in `keld-cli` uses the same file to
 /// check that they fit a terminal.
 #[test]
-fn a_cluster_with_three_problems_has_the_findings_on_file() {
+fn findings_for_a_cluster_with_three_problems_match_the_golden_file() {
     let mut symptoms = symptoms(vec![
         partition(0, 1, &[1, 2, 3], &[1, 2]),
         partition(1, -1, &[3], &[3]),

@@ -10,7 +10,7 @@ fn copies(moves: &[Move]) -> usize {
 }
 
 #[test]
-fn goals_come_in_order_and_leader_changes_first() {
+fn moves_are_ordered_by_goal_with_leader_changes_first() {
     // Racks by remainder: 1 and 4 in r1, 2 and 5 in r2, 3 and 6 in r0. Broker 5 is dead.
     let mut partitions = vec![(vec![1, 4], 10), (vec![3, 5], 10)];
     partitions.extend(vec![(vec![1, 2], 10); 12]);
@@ -53,7 +53,7 @@ fn a_move_must_gain_more_than_it_costs() {
 }
 
 #[test]
-fn larger_volumes_get_more_and_full_ones_nothing() {
+fn larger_volumes_get_more_data_and_full_ones_get_none() {
     let mut cluster = layout(3, 0, &vec![(vec![1], 10); 40]);
     let volumes = [(1_000, 600), (3_000, 3_000), (1_000, 105)];
     let spaces = volumes.map(|(total, usable)| Space { total, usable });

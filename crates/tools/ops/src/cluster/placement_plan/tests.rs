@@ -91,7 +91,7 @@ fn layouts() -> impl Strategy<Value = Layout> {
 
 proptest! {
     #[test]
-    fn evening_out_is_never_worse_and_keeps_what_it_must(layout in layouts()) {
+    fn rebalancing_keeps_invariants_and_never_worsens_rack_spread(layout in layouts()) {
         let moves = rebalance(&layout);
         check_kept(&layout, &moves);
         let after = applied(&layout, &moves);
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn leaders_go_without_copying(layout in layouts(), node in 1..3_i32) {
+    fn leadership_moves_off_a_broker_without_copying_data(layout in layouts(), node in 1..3_i32) {
         let node = BrokerId::new(node);
         let moves = leaders_away(&layout, node);
         check_kept(&layout, &moves);
@@ -148,13 +148,13 @@ proptest! {
 }
 
 #[test]
-fn an_even_cluster_is_left_alone() {
+fn a_balanced_cluster_needs_no_moves() {
     let even = layout(3, 0, &[(vec![1, 2], 10), (vec![2, 3], 10), (vec![3, 1], 10)]);
     assert_eq!(rebalance(&even), []);
 }
 
 #[test]
-fn a_new_broker_gets_its_share_with_as_few_moves_as_that_takes() {
+fn a_new_broker_gets_its_share_with_the_fewest_moves() {
     let mut partitions: Vec<(Vec<i32>, u64)> = Vec::new();
     for _ in 0..4 {
         partitions.extend([(vec![1, 2], 10), (vec![2, 3], 10), (vec![3, 1], 10)]);
@@ -190,7 +190,7 @@ fn a_drain_stays_in_the_rack_and_lets_an_in_sync_replica_lead() {
 }
 
 #[test]
-fn a_drain_that_would_cost_replicas_is_refused() {
+fn a_drain_that_would_reduce_the_replication_factor_is_rejected() {
     let small = layout(3, 0, &[(vec![1, 2, 3], 1)]);
     let error = drain(&small, BrokerId::new(2)).expect_err("refused");
     assert_eq!(
@@ -200,7 +200,7 @@ fn a_drain_that_would_cost_replicas_is_refused() {
 }
 
 #[test]
-fn the_estimate_follows_the_busiest_broker() {
+fn the_duration_estimate_is_based_on_the_busiest_broker() {
     let two = layout(3, 0, &[(vec![1, 2], 500), (vec![1, 2], 300)]);
     let moves = drain(&two, BrokerId::new(2)).expect("enough brokers");
     assert_eq!(estimate(&moves, &two, 100), Duration::from_secs(8), "all of it goes from 1 to 3");

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_believed_for_a_while() {
+    fn a_refused_connection_marks_the_broker_unreachable_until_the_ttl_expires() {
         let unreachable = Unreachable::default();
         assert!(unreachable.among(&image(), EARLY).is_empty());
         unreachable.note_refused(ID, EPOCH, EARLY);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_not_believed_for_ever() {
+    fn repeated_refusals_mark_a_broker_unreachable_for_at_most_ten_seconds() {
         let unreachable = Unreachable::default();
         for second in 0..30 {
             let now = EARLY + Duration::from_secs(second);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_answers_or_registers_anew_can_be_reached() {
+    fn a_response_or_a_new_broker_epoch_clears_the_unreachable_mark() {
         let unreachable = Unreachable::default();
         unreachable.note_refused(ID, EPOCH, EARLY);
         unreachable.note_answered(ID);

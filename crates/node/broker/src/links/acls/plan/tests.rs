@@ -91,7 +91,7 @@ impl Setup {
 }
 
 #[test]
-fn topic_acls_reach_only_the_mirrors() {
+fn copied_topic_acls_apply_only_to_mirror_topics() {
     for (prefix, mirror, local) in [("", "pay", "payroll"), ("w.", "w.pay", "w.payroll")] {
         let at_source = [
             "allow User:a topic *",
@@ -136,7 +136,7 @@ fn roles_of_the_same_name_stay_separate() {
 }
 
 #[test]
-fn local_groups_and_transactional_ids_stay_closed() {
+fn copied_acls_grant_no_access_to_local_groups_or_transactional_ids() {
     for kind in ["group", "txn"] {
         let at_source = [
             format!("allow User:all {kind} *"),

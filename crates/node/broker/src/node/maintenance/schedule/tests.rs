@@ -25,7 +25,7 @@ fn looks(schedule: &mut Schedule, touched: &[i32], due: Checks, now_ms: i64) -> 
 }
 
 #[test]
-fn who_was_touched_is_looked_at_at_once_and_at_the_next_check_of_each_kind() {
+fn a_touched_partition_is_visited_at_once_and_at_the_next_check_of_each_kind() {
     let mut schedule = Schedule::default();
     for round in 0..3 {
         assert_eq!(looks(&mut schedule, &[7], NONE, round), [(7, NONE)]);
@@ -41,7 +41,7 @@ fn who_was_touched_is_looked_at_at_once_and_at_the_next_check_of_each_kind() {
 }
 
 #[test]
-fn who_named_a_time_is_looked_at_at_the_first_check_from_then_on_and_not_before() {
+fn a_partition_is_visited_at_the_first_check_after_its_due_time() {
     let mut schedule = Schedule::default();
     looks(&mut schedule, &[1, 2, 3], ALL, 0);
     for (index, due_ms) in [(1, 100), (2, 50), (3, 200)] {
@@ -62,7 +62,7 @@ fn who_named_a_time_is_looked_at_at_the_first_check_from_then_on_and_not_before(
 }
 
 #[test]
-fn chores_come_in_every_round_from_their_time_on() {
+fn a_due_chore_is_visited_in_any_round_without_waiting_for_a_check() {
     let mut schedule = Schedule::default();
     looks(&mut schedule, &[1], ALL, 0);
     assert!(schedule.is_idle(i64::MAX));
@@ -77,7 +77,7 @@ fn chores_come_in_every_round_from_their_time_on() {
 }
 
 #[test]
-fn nothing_is_left_of_who_is_forgotten() {
+fn a_forgotten_partition_leaves_no_schedule_entries() {
     let mut schedule = Schedule::default();
     looks(&mut schedule, &[1, 2], NONE, 0);
     let at = NextDue::At(10);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_must_have_room_for_its_name() {
+    fn a_topic_name_too_long_for_the_future_log_directory_is_detected() {
         assert!(!is_too_long(&"x".repeat(213), 0));
         assert!(is_too_long(&"x".repeat(214), 0));
         assert!(is_too_long(&"x".repeat(213), 10));

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_beyond_the_field_are_the_largest_and_cordons_need_the_metadata_version() {
+    fn sizes_saturate_at_i64_max_and_cordons_need_the_metadata_version() {
         let space = DiskSpace { total_bytes: u64::MAX, usable_bytes: 5 };
         let found = describe_dir(&log_dir(true), Ok(space), vec![], true);
         assert_eq!((found.total_bytes, found.usable_bytes), (i64::MAX, 5));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_and_copies_are_listed_by_topic() {
+    fn current_and_future_logs_are_listed_by_topic() {
         let held = |topic: &str, index, offset_lag, is_future| StoredReplica {
             log_dir: PathBuf::from("/data/a"),
             partition: TopicPartition::new(TopicName::new(topic), PartitionIndex::new(index)),

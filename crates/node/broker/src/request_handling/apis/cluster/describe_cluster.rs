@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_other_kind_of_endpoint_is_refused_by_version() {
+    fn a_wrong_endpoint_type_gets_the_error_code_of_the_request_version() {
         let check = |endpoint_type, version| {
             let request =
                 DescribeClusterRequest { endpoint_type, ..DescribeClusterRequest::default() };

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_follow_the_cursor_until_all_is_told() {
+    fn pagination_follows_the_cursor_and_the_partition_limit() {
         assert_eq!(shape(&request(&[], 2000, None), 2000), "a:0[0, 1] c:0[0, 1, 2]");
         assert_eq!(shape(&request(&[], 1, None), 2000), "a:0[0] -> a-1");
         assert_eq!(shape(&request(&[], 2, None), 2000), "a:0[0, 1] -> c-0");
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn named_topics_are_sorted_and_unknown_ones_told() {
+    fn requested_topics_are_sorted_and_unknown_topics_or_bad_cursors_get_errors() {
         assert_eq!(
             shape(&request(&["no", "c", "a b", "c"], 9, None), 99),
             "a b:17[] c:0[0, 1, 2] no:3[]"

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn one_topic_id_makes_names_count_no_more() {
+    fn topic_names_are_ignored_if_the_request_has_a_topic_id() {
         let image = two_topics();
         let mut request = named(&["b"]);
         for id in [fixture::topic_id(2), fixture::topic_id(99)] {
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_leader_is_told_by_version() {
+    fn a_missing_leader_or_replica_gets_the_error_code_of_the_request_version() {
         let brokers = vec![
             fixture::broker(1, &["A"], false),
             fixture::broker(2, &["B"], false),
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreachable_leader_is_none() {
+    fn an_unreachable_leader_is_reported_as_leader_not_available() {
         let brokers = vec![fixture::broker(1, &["A"], false), fixture::broker(2, &["A"], false)];
         let led_by = |leader| fixture::partition(&[1, 2], &[1, 2], leader);
         let image = fixture::image(brokers, vec![("a", vec![led_by(1), led_by(2)])]);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_those_alive_at_the_listener() {
+    fn only_live_or_recently_fenced_brokers_with_the_listener_are_listed() {
         let brokers_known = vec![
             fixture::broker(1, &["A", "B"], false),
             fixture::broker(2, &["A"], false),

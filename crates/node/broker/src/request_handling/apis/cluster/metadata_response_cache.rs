@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spliced_answer_is_the_encoded_one_at_every_version() {
+    fn a_cached_response_equals_the_encoded_response_at_every_version() {
         let (image, listener) = (image(), Arc::from("A"));
         let view = ClusterView { image: &image, listener: &listener };
         let kept = EncodedTopics::default();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_not_there_is_for_the_slow_way_and_a_new_image_begins_anew() {
+    fn an_unknown_topic_bypasses_the_cache_and_a_new_image_invalidates_it() {
         let (before, listener): (_, Arc<str>) = (image(), Arc::from("A"));
         let kept = EncodedTopics::default();
         let response = MetadataResponse::default();

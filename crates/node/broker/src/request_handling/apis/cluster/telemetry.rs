@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_asked_for_what_matches_it() {
+    fn a_client_gets_the_metrics_and_interval_of_matching_subscriptions() {
         let image = image(&[
             ("a", &[("metrics", "x."), ("interval.ms", "1000"), ("match", "client_id=bil.*")]),
             ("b", &[("metrics", "y."), ("match", "client_id=other")]),
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_are_offered_to_push_whom_a_subscription_may_match() {
+    fn telemetry_is_offered_only_to_java_clients_and_possible_subscription_matches() {
         let python = |client_id| Client {
             instance: Uuid::ZERO,
             client_id,
@@ -458,7 +458,7 @@ mod tests {
 
     /// Guards against a decompression bomb in PushTelemetry (CVE-2026-111073).
     #[test]
-    fn a_push_that_unpacks_to_too_much_is_refused() {
+    fn a_push_that_decompresses_beyond_the_size_limit_is_refused() {
         let image = image(&[("a", &[("metrics", "*"), ("interval.ms", "1000")])]);
         let telemetry = Telemetry::default();
         let asked = telemetry.subscribe(&image, client(2), 10_000).expect("first request");
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_and_kept_bytes_are_bounded() {
+    fn the_number_of_client_instances_is_bounded() {
         let image = image(&[]);
         let telemetry = Telemetry::default();
         for number in 0..(INSTANCES_MAX as u64 + 10) {

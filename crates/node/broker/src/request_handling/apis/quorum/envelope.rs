@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_principal_that_is_cut_short_is_refused() {
+    fn a_truncated_principal_is_refused() {
         let mut out = Encoder::new();
         out.i16(0);
         let data = DefaultPrincipalData {

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_record_has_one_type_that_its_request_may_name() {
+    fn acknowledgement_batches_need_valid_offset_ranges_and_types() {
         use AcknowledgeType::{Accept, Reject, Renew};
         let good = types(&[(0, 4, &[1]), (5, 6, &[1, 3])], false);
         assert_eq!(good, Some(vec![vec![Accept], vec![Accept, Reject]]));

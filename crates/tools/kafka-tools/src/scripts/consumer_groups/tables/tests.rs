@@ -33,7 +33,7 @@ fn member(id: &str, instance: Option<&str>) -> GroupMember {
 }
 
 #[test]
-fn the_table_of_offsets_is_kafkas() {
+fn the_offsets_table_matches_kafka() {
     let row = OffsetRow {
         group: "g1".into(),
         topic: "alpha".into(),
@@ -57,7 +57,7 @@ fn the_table_of_offsets_is_kafkas() {
 }
 
 #[test]
-fn the_table_of_members_is_kafkas() {
+fn the_members_table_matches_kafka() {
     assert_eq!(
         member_table(&description(vec![]), false),
         "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     \n"
@@ -76,7 +76,7 @@ fn the_table_of_members_is_kafkas() {
 }
 
 #[test]
-fn the_table_of_states_is_kafkas() {
+fn the_state_table_matches_kafka() {
     assert_eq!(
         state_table(&description(vec![]), "127.0.0.1:39192  (1)", false),
         "\nGROUP           COORDINATOR (ID)          ASSIGNMENT-STRATEGY  STATE                #MEMBERS\

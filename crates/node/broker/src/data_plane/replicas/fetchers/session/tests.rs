@@ -25,7 +25,7 @@ fn names(update: &SessionUpdate<Key, FollowerPosition>) -> Vec<i32> {
 }
 
 #[test]
-fn only_what_changed_is_named_once_a_session_is_there() {
+fn an_incremental_fetch_lists_only_changed_partitions() {
     let mut session = Session::default();
     let mut wanted: BTreeMap<_, _> = (0..3).map(|index| (key(index), at(0))).collect();
     let first = session.next(&wanted);
@@ -43,7 +43,7 @@ fn only_what_changed_is_named_once_a_session_is_there() {
 }
 
 #[test]
-fn without_a_session_every_request_names_everything() {
+fn without_a_session_every_request_is_a_full_fetch() {
     let mut session = Session::default();
     let wanted: BTreeMap<_, _> = [(key(0), at(0))].into();
     session.next(&wanted);
@@ -53,7 +53,7 @@ fn without_a_session_every_request_names_everything() {
 }
 
 #[test]
-fn a_lost_session_is_ended_and_begun_anew() {
+fn a_session_error_restarts_the_session_with_a_full_fetch() {
     let mut session = Session::default();
     let wanted: BTreeMap<_, _> = [(key(0), at(0))].into();
     session.next(&wanted);

@@ -60,7 +60,7 @@ fn indexes(answer: &SessionResponse) -> Vec<i32> {
 }
 
 #[test]
-fn an_incremental_fetch_answers_what_changed_and_rotates_what_had_records() {
+fn an_incremental_fetch_returns_changed_partitions_and_rotates_those_with_records() {
     let sessions = FetchSessions::new(10);
     let mut draw = counter();
     let id = open(&sessions, 3, 0, &mut draw);
@@ -91,7 +91,7 @@ fn an_incremental_fetch_answers_what_changed_and_rotates_what_had_records() {
 }
 
 #[test]
-fn whoever_was_told_where_to_cut_is_told_the_high_watermark_again() {
+fn the_high_watermark_is_sent_again_after_a_diverging_epoch() {
     let (sessions, mut draw) = (FetchSessions::new(10), counter());
     let mut diverging = data(9, b"");
     diverging.diverging_epoch.epoch = 3;
@@ -157,7 +157,7 @@ fn a_full_fetch_closes_the_session_it_names() {
 }
 
 #[test]
-fn a_name_that_was_not_known_is_looked_up_again() {
+fn an_unresolved_topic_id_is_looked_up_again() {
     let sessions = FetchSessions::new(10);
     let topic_id = TopicId::new(keld_types::Uuid::from_parts(7, 7));
     let unknown = FetchParams { topic: None, topic_id, ..params("", 0, 0) };
@@ -170,7 +170,7 @@ fn a_name_that_was_not_known_is_looked_up_again() {
 }
 
 #[test]
-fn a_full_cache_keeps_recent_sessions_and_gives_up_stale_ones() {
+fn a_full_cache_keeps_recent_sessions_and_evicts_stale_ones() {
     let sessions = FetchSessions::new(2);
     let mut draw = counter();
     let small = open(&sessions, 1, 0, &mut draw);

@@ -42,7 +42,7 @@ impl DeferredRequest for Request {
 }
 
 #[test]
-fn those_behind_take_effect_with_the_one_that_waited_and_are_answered_in_turn() {
+fn requests_queued_behind_a_blocked_request_run_in_order_when_it_resumes() {
     let world = Arc::new(World::default());
     let ordering_queues = OrderingQueues::default();
     let send = |number| {
