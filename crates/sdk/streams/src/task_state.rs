@@ -65,7 +65,7 @@ pub(crate) enum StateError {
 
 impl StateError {
     /// Converts a failure to deserialize a value of the state store `store` into a `StateError`. A
-    /// temporary cause, such as an unreachable Schema Registry, is told apart from a type mismatch.
+    /// temporary cause, such as an unreachable Schema Registry, is not reported as a type mismatch.
     pub(crate) fn unreadable(store: &str, reason: BadData) -> Self {
         match reason.is_transient() {
             true => Self::Elsewhere(reason),

@@ -226,7 +226,7 @@ pub enum RecordError {
     Schema {
         /// The schema's id.
         id: i32,
-        /// Which field does not match the schema, and how.
+        /// The field that does not match the schema, and the cause.
         reason: String,
     },
 }

@@ -37,7 +37,7 @@ const MEASUREMENTS_MAX: usize = 4;
 /// The maximum number of share groups whose start offsets are requested concurrently.
 const SHARE_REQUESTS_MAX: usize = 64;
 
-/// Which values a consumer lag measurement collects.
+/// The values that a consumer lag measurement collects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Depth {
     /// Measure only the consumer lag in offsets, which requires no log reads.

@@ -35,7 +35,7 @@ pub struct TableChange {
     /// The Iceberg table properties to set. The commit conflicts if another writer has changed one
     /// of them since the table version `base`.
     pub properties: BTreeMap<String, String>,
-    /// Which concurrent commits conflict with this change. At any level, a commit after `base`
+    /// The isolation level for concurrent commits. At any level, a commit after `base`
     /// conflicts if it touched the same files or table properties.
     pub isolation: Isolation,
     /// Whether the commit only rewrites files, as a compaction does, and neither adds nor deletes

@@ -43,7 +43,7 @@ fn create(driver: &mut Driver, topic: &str) {
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1, "configs": configs }));
 }
 
-/// What a partition must contain, according to the writes that the broker acknowledged to the test.
+/// The expected contents of a partition, derived from the writes that the broker acknowledged.
 #[derive(Default)]
 struct Written {
     /// The newest value of each key and its offset; `None` is a tombstone.

@@ -22,7 +22,7 @@ pub struct Trace {
     pub outcome: TraceOutcome,
 }
 
-/// What happens to a record after it has passed through the transforms of a pipe (built-in
+/// The outcome for a record after it has passed through the transforms of a pipe (built-in
 /// connector).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]

@@ -4,7 +4,7 @@ use super::{Stage, hold};
 use keld_testkit::{Client, ClusterPlan, eventually};
 use std::time::Duration;
 
-/// Which of a node's traffic a simulated network partition blocks: outgoing, incoming or both.
+/// The direction of traffic that a simulated network partition blocks: outgoing, incoming or both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cut {
     Sends,
