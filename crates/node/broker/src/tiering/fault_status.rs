@@ -105,6 +105,14 @@ impl Faults {
         first.map(|(_, entry)| entry.fault.clone())
     }
 
+    /// The message of a fault that reports offsets as neither local nor remote, if there is one.
+    #[cfg(test)]
+    pub(super) fn coverage_gap(&self) -> Option<String> {
+        let slots = self.slots();
+        let is_gap = |slot| matches!(slot, FaultSlot::Partition(_, PartitionWork::Coverage));
+        slots.iter().find(|(slot, _)| is_gap(**slot)).map(|(_, entry)| entry.fault.message.clone())
+    }
+
     /// The most important current tiered storage fault of a partition.
     pub(super) fn of_partition(&self, id: TopicIdPartition) -> Option<TieringFault> {
         let slot = |work| FaultSlot::Partition(id, work);

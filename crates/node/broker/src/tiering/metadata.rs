@@ -4,7 +4,7 @@
 //! The copy changes only by applying fetched records in offset order, so every broker derives the
 //! same state. Any task may fetch: a record that another has already applied is skipped.
 
-use super::metadata_client::{FetchedRecords, MetadataClient, MetadataLeader};
+use super::metadata_client::{FetchedRecords, ListedOffsets, MetadataClient, MetadataLeader};
 use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
 use keld_metadata::TopicImage;
@@ -30,6 +30,9 @@ const CONNECTIONS: usize = 2;
 /// The backoff between attempts of a request to `__remote_log_metadata`.
 pub(super) const RETRY_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+
+/// An offset for each of some partitions of `__remote_log_metadata`.
+type Positions = Vec<(PartitionIndex, Offset)>;
 
 /// The broker has not read a partition's segment metadata yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -218,17 +221,21 @@ impl RemoteMetadata {
         leader: MetadataLeader,
         partitions: &[PartitionIndex],
         wait: Duration,
-    ) -> Result<Vec<(PartitionIndex, Offset)>, ErrorCode> {
-        let (positions, is_loaded) = self.positions(leader.topic_id, partitions)?;
-        let wait = if is_loaded { wait } else { Duration::ZERO };
-        let (mut ends, mut failure) = (Vec::new(), None);
+    ) -> Result<Positions, ErrorCode> {
+        let (positions, loading) = self.positions(leader.topic_id, partitions)?;
+        let (wait, committed) = match loading.is_empty() {
+            true => (wait, ListedOffsets::new()),
+            false => (Duration::ZERO, client.committed_ends(leader, &loading).await?),
+        };
+        let (mut ends, mut failure) = (Vec::new(), committed.values().find_map(|end| end.err()));
         for (partition, result) in client.fetch(leader, &positions, wait).await? {
             let asked = positions.iter().find(|(asked, _)| *asked == partition);
             let Some(&(_, asked)) = asked else { continue };
             match result {
                 Ok(fetched) => {
                     ends.push((partition, fetched.high_watermark));
-                    self.apply(leader.topic_id, partition, asked, fetched);
+                    let end = committed.get(&partition).and_then(|end| end.ok());
+                    self.apply(leader.topic_id, partition, asked, fetched, end);
                 }
                 Err(ErrorCode::OFFSET_OUT_OF_RANGE) => {
                     let start = client.log_start(leader, partition).await?;
@@ -250,13 +257,13 @@ impl RemoteMetadata {
     }
 
     /// Returns the next offset to fetch from each of these `partitions` of `__remote_log_metadata`,
-    /// and whether all have been read to their end before. Discards the segment metadata if it came
+    /// and those that have not been read to their end yet. Discards the segment metadata if it came
     /// from an earlier topic of that name.
     fn positions(
         &self,
         topic_id: TopicId,
         partitions: &[PartitionIndex],
-    ) -> Result<(Vec<(PartitionIndex, Offset)>, bool), ErrorCode> {
+    ) -> Result<(Positions, Vec<PartitionIndex>), ErrorCode> {
         if self.topic().is_none_or(|topic| topic.id != topic_id) {
             return Err(ErrorCode::UNKNOWN_TOPIC_ID);
         }
@@ -268,15 +275,18 @@ impl RemoteMetadata {
         }
         let replica = self.read();
         let positions = partitions.iter().map(|index| (*index, position(&replica.state, *index)));
-        Ok((positions.collect(), partitions.iter().all(|index| replica.loaded.contains(index))))
+        let loading = partitions.iter().copied().filter(|index| !replica.loaded.contains(index));
+        Ok((positions.collect(), loading.collect()))
     }
 
+    /// Applies fetched records. The partition counts as loaded once it reaches `committed_end`.
     fn apply(
         &self,
         topic_id: TopicId,
         partition: PartitionIndex,
         asked: Offset,
         new: FetchedRecords,
+        committed_end: Option<Offset>,
     ) {
         if new.next_offset.is_none() && self.read().loaded.contains(&partition) {
             return;
@@ -292,7 +302,8 @@ impl RemoteMetadata {
         }
         let after = new.next_offset.map_or(before, |next| next.max(before));
         replica.state.positions.insert(partition, after);
-        let has_loaded = after >= new.high_watermark && replica.loaded.insert(partition);
+        let is_at_end = committed_end.is_some_and(|end| after >= end);
+        let has_loaded = is_at_end && replica.loaded.insert(partition);
         drop(replica);
         if has_loaded || after > before {
             self.changes.send_replace(());
@@ -321,7 +332,7 @@ impl RemoteMetadata {
     }
 
     /// Reads the partitions of `__remote_log_metadata` in `ends`, each up to the given offset.
-    /// `None` stands for the partition's high watermark.
+    /// `None` stands for the end of the partition's committed records.
     async fn read_to_end(
         &self,
         topic_id: TopicId,
@@ -329,11 +340,8 @@ impl RemoteMetadata {
     ) -> Result<(), MetadataError> {
         let deadline = self.node_context.env.clock.monotonic() + self.client.timeout();
         loop {
-            self.with_state(|state| {
-                let is_reached = |partition, end| {
-                    state.topic_id == topic_id && position(state, partition) >= end
-                };
-                ends.retain(|partition, end| !end.is_some_and(|end| is_reached(*partition, end)));
+            ends.retain(|partition, end| {
+                !end.is_some_and(|end| self.has_read(topic_id, *partition, end))
             });
             let Some(first) = ends.keys().next().copied() else { return Ok(()) };
             if self.node_context.env.clock.monotonic() > deadline {
@@ -343,7 +351,13 @@ impl RemoteMetadata {
                 let leader = self.leader_of(topic_id, first)?;
                 let is_there =
                     |index: &PartitionIndex| self.leader_of(topic_id, *index) == Ok(leader);
-                let partitions: Vec<_> = ends.keys().copied().filter(is_there).collect();
+                let mut partitions: Vec<_> = ends.keys().copied().filter(is_there).collect();
+                let is_open = |index: &PartitionIndex| ends.get(index) == Some(&None);
+                if partitions.iter().any(is_open) {
+                    partitions.retain(is_open);
+                    let listed = self.client.committed_ends(leader, &partitions).await?;
+                    return listed.into_iter().map(|(index, end)| Ok((index, end?))).collect();
+                }
                 let found = self.poll(&self.client, leader, &partitions, Duration::ZERO).await?;
                 // A new leader's high watermark can still be below a committed write.
                 let is_behind = |(index, end): &(_, Offset)| ends.get(index) > Some(&Some(*end));
@@ -352,10 +366,18 @@ impl RemoteMetadata {
                     false => Ok(found),
                 }
             };
-            for (partition, high_watermark) in self.retry("read", poll).await? {
-                ends.entry(partition).and_modify(|end| *end = end.or(Some(high_watermark)));
+            for (partition, found) in self.retry("read", poll).await? {
+                ends.entry(partition).and_modify(|end| *end = end.or(Some(found)));
             }
         }
+    }
+
+    /// Whether a partition of `__remote_log_metadata` is loaded, and read at least up to `end`.
+    fn has_read(&self, topic_id: TopicId, partition: PartitionIndex, end: Offset) -> bool {
+        let replica = self.read();
+        replica.state.topic_id == topic_id
+            && replica.loaded.contains(&partition)
+            && position(&replica.state, partition) >= end
     }
 
     async fn existing_topic(&self) -> Result<Arc<TopicImage>, MetadataError> {

@@ -13,6 +13,7 @@ use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,9 @@ const FETCH_BYTES: i32 = 256 << 10;
 
 /// The ListOffsets timestamp for the log start.
 const EARLIEST: i64 = -2;
+
+/// The ListOffsets timestamp for the high watermark.
+const LATEST: i64 = -1;
 
 /// A broker that leads partitions of `__remote_log_metadata`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -40,6 +44,8 @@ pub(super) struct FetchedRecords {
 }
 
 pub(super) type PartitionResult = (PartitionIndex, Result<FetchedRecords, ErrorCode>);
+
+pub(super) type ListedOffsets = BTreeMap<PartitionIndex, Result<Offset, ErrorCode>>;
 
 #[derive(Debug)]
 pub(super) struct MetadataClient {
@@ -132,23 +138,53 @@ impl MetadataClient {
         leader: MetadataLeader,
         partition: PartitionIndex,
     ) -> Result<Offset, ErrorCode> {
+        let mut offsets = self.list_offsets(leader, &[partition], EARLIEST).await?;
+        offsets.remove(&partition).unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
+    }
+
+    /// Returns for each partition an offset that is above all records committed so far.
+    ///
+    /// The high watermark in a Fetch response is no such offset: a new leader, or one that
+    /// restarted, reports an old value until it has caught up. ListOffsets fails with
+    /// `OFFSET_NOT_AVAILABLE` during that time (KIP-207).
+    pub(super) async fn committed_ends(
+        &self,
+        leader: MetadataLeader,
+        partitions: &[PartitionIndex],
+    ) -> Result<ListedOffsets, ErrorCode> {
+        self.list_offsets(leader, partitions, LATEST).await
+    }
+
+    /// The result has an entry for each of `partitions`.
+    async fn list_offsets(
+        &self,
+        leader: MetadataLeader,
+        partitions: &[PartitionIndex],
+        timestamp: i64,
+    ) -> Result<ListedOffsets, ErrorCode> {
+        let query = |partition: &PartitionIndex| ListOffsetsPartition {
+            partition_index: partition.get(),
+            timestamp,
+            ..ListOffsetsPartition::default()
+        };
         let request = ListOffsetsRequest {
             replica_id: -1,
             topics: vec![ListOffsetsTopic {
                 name: METADATA_TOPIC.into(),
-                partitions: vec![ListOffsetsPartition {
-                    partition_index: partition.get(),
-                    timestamp: EARLIEST,
-                    ..ListOffsetsPartition::default()
-                }],
+                partitions: partitions.iter().map(query).collect(),
                 ..ListOffsetsTopic::default()
             }],
             ..ListOffsetsRequest::default()
         };
         let response = self.brokers.call(leader.broker, request).await?;
-        let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let result = results.next().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-        checked(result.error_code).map(|()| Offset::new(result.offset))
+        let missing = Err(ErrorCode::UNKNOWN_SERVER_ERROR);
+        let mut offsets: ListedOffsets = partitions.iter().map(|index| (*index, missing)).collect();
+        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            if let Some(offset) = offsets.get_mut(&PartitionIndex::new(result.partition_index)) {
+                *offset = checked(result.error_code).map(|()| Offset::new(result.offset));
+            }
+        }
+        Ok(offsets)
     }
 }
 

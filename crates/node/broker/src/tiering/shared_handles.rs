@@ -87,6 +87,12 @@ impl RemoteStorage {
         self.faults.retain(|slot| !matches!(slot, FaultSlot::Partition(id, _) if !is_local(id)));
     }
 
+    /// The message of a fault that reports offsets as neither local nor remote, if there is one.
+    #[cfg(test)]
+    pub(crate) fn coverage_gap(&self) -> Option<String> {
+        self.faults.coverage_gap()
+    }
+
     fn unreadable(&self) -> MutexGuard<'_, BTreeMap<TopicIdPartition, String>> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -246,9 +246,13 @@ impl Fixture {
         self.address = self.node.bootstrap();
         self.client = start(Client::ConfluentPython, &self.address);
         self.seal_a_segment();
+        // Files are deleted in the background, so the kill can leave the local copy in place.
+        await_remote_only(&self.address, TOPIC, 0, cold + 1);
         self.await_read_error(cold);
         self.store.set_fault(None);
         self.await_recovery(cold);
+        let output = self.node.output();
+        assert!(!output.contains("no local or remote segment"), "{output}");
     }
 }
 

@@ -116,6 +116,12 @@ impl Oracle {
         for (key, replica) in replicas.iter().filter(|(key, _)| !self.is_gone(*key)) {
             self.check_replica(*key, replica).map_err(|wrong| format!("{wrong} in {key:?}"))?;
         }
+        // The checks above have shown that no offset is missing.
+        for slot in slots.iter().filter(|_| !self.is_deleted) {
+            if let Some(gap) = slot.node().and_then(|node| node.remote.as_ref()?.coverage_gap()) {
+                return Err(format!("T1: node {} raises a false alarm: {gap}", slot.id));
+            }
+        }
         for (key, response) in responses {
             self.check_response(key, response).map_err(|wrong| format!("{wrong} in {key:?}"))?;
         }
