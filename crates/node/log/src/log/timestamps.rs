@@ -1,4 +1,7 @@
 //! Timestamp lookups for ListOffsets.
+//!
+//! Records below the log start offset stay in their segment until all of it can be deleted, and
+//! count towards its largest timestamp. Lookups never return them and search on past them.
 
 use super::PartitionLog;
 use crate::error::LogError;
@@ -8,6 +11,7 @@ use crate::segment::MaxTimestamp;
 use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError};
 use keld_record::{BatchHeader, Record};
 use keld_types::{LeaderEpoch, Offset};
+use std::cell::Cell;
 
 /// The size in bytes of the largest record batch that a timestamp lookup reads into memory.
 const BATCH_BYTES_MAX: usize = 256 << 20;
@@ -36,8 +40,10 @@ impl PartitionLog {
     fn search_timestamp(&mut self, timestamp: i64) -> Result<Option<TimestampOffset>, LogError> {
         let bases: Vec<Offset> = self.segments.keys().copied().collect();
         for base in bases {
-            if self.load_max_timestamp(base)?.timestamp >= timestamp {
-                return self.search_segment(base, timestamp);
+            if self.load_max_timestamp(base)?.timestamp >= timestamp
+                && let Some(found) = self.search_segment(base, timestamp)?
+            {
+                return Ok(Some(found));
             }
         }
         Ok(None)
@@ -90,6 +96,47 @@ impl PartitionLog {
     }
 
     fn search_max_timestamp(&mut self) -> Result<Option<TimestampOffset>, LogError> {
+        let stored = self.max_stored_timestamp()?;
+        if stored.is_none_or(|found| found.offset >= self.local_start) {
+            return Ok(stored);
+        }
+        let bases: Vec<Offset> = self.segments.keys().copied().collect();
+        let mut largest = -1;
+        for base in bases {
+            largest = largest.max(self.max_undeleted_timestamp(base)?);
+        }
+        if largest < 0 { Ok(None) } else { self.search_timestamp(largest) }
+    }
+
+    /// Returns the largest timestamp of a segment's records from the local start offset on, or −1.
+    /// Scans the batch headers of the one segment that contains that offset.
+    fn max_undeleted_timestamp(&mut self, base: Offset) -> Result<i64, LogError> {
+        let local_start = self.local_start;
+        if base >= local_start {
+            return Ok(self.load_max_timestamp(base)?.timestamp);
+        }
+        let mut start = self.floor_position(base, local_start)?;
+        let mut window = vec![0; SCAN_WINDOW];
+        let is_kept = |header: &BatchHeader| header.last_offset() >= local_start;
+        let Some((position, first)) = self.find_batch(base, start, &mut window, is_kept)? else {
+            return Ok(-1);
+        };
+        let largest = Cell::new(-1);
+        let visit = |timestamp: i64| {
+            largest.set(largest.get().max(timestamp));
+            false
+        };
+        // Only the first batch can have deleted records.
+        self.find_record(base, position, &first, |record| {
+            record.offset >= local_start && visit(record.timestamp)
+        })?;
+        start = position + first.size() as u64;
+        self.find_batch(base, start, &mut window, |header| visit(header.max_timestamp))?;
+        Ok(largest.get())
+    }
+
+    /// Returns the first record with the largest timestamp in the segments, even a deleted one.
+    fn max_stored_timestamp(&mut self) -> Result<Option<TimestampOffset>, LogError> {
         let bases: Vec<Offset> = self.segments.keys().copied().collect();
         let mut best: Option<(Offset, MaxTimestamp)> = None;
         for base in bases {

@@ -89,6 +89,7 @@ proptest! {
         batches in proptest::collection::vec((1u8..6, 0u8..90, 0u16..3000), 1..60),
         reads in proptest::collection::vec((0u16..200, 0u16..240, 0usize..3000, any::<bool>()), 1..30),
         times in proptest::collection::vec(0u16..3200, 1..20),
+        deleted in proptest::option::of(0u16..120),
         reopen: bool,
     ) {
         let (disk, directory, mut log) = fresh(&config());
@@ -112,8 +113,12 @@ proptest! {
                 check_read(&mut log, &known, read.last() + 1, max, bytes, one);
             }
         }
+        let start = i64::from(deleted.unwrap_or(0)).min(end);
+        log.set_high_watermark(offset(end));
+        log.increment_log_start_offset(offset(start)).unwrap();
         let records = || {
-            known.iter().flat_map(|k| k.timestamps.iter().enumerate().map(|(n, t)| (k.first + n as i64, *t)))
+            let all = known.iter().flat_map(|k| (k.first..).zip(k.timestamps.iter().copied()));
+            all.filter(|(at, _)| *at >= start)
         };
         for time in times {
             let wanted = NOW + i64::from(time);
@@ -121,8 +126,8 @@ proptest! {
             let found = log.offset_for_timestamp(wanted).unwrap();
             prop_assert_eq!(found.map(|f| (f.offset.get(), f.timestamp)), naive);
         }
-        let newest = records().map(|(_, timestamp)| timestamp).max().unwrap();
-        let naive = records().find(|(_, timestamp)| *timestamp == newest);
+        let newest = records().map(|(_, timestamp)| timestamp).max();
+        let naive = records().find(|(_, timestamp)| Some(*timestamp) == newest);
         let found = log.max_timestamp().unwrap().map(|f| (f.offset.get(), f.timestamp));
         prop_assert_eq!(found, naive);
     }

@@ -45,6 +45,7 @@ mod streams_groups;
 mod support;
 mod telemetry;
 mod tiering;
+mod timestamp_lookups;
 mod transactions;
 mod undelete;
 mod upgrade_compatibility;
