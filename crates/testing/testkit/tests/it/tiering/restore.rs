@@ -9,7 +9,7 @@ use crate::registry::registry;
 use crate::support::{numbered, poll, produce, start, unique};
 use anyhow::ensure;
 use keld_testkit::{
-    Broker, Client, ClusterPlan, Driver, NodeOptions, Serializer, TestCluster, TestNode,
+    Broker, Client, ClusterPlan, Driver, NodeOptions, SeaweedFs, Serializer, TestCluster, TestNode,
     eventually, setup,
 };
 use serde_json::{Value, json};
@@ -289,6 +289,43 @@ fn a_wiped_cluster_is_restored_from_the_bucket() {
     assert_restored(&mut driver, ("early", 0), &first[0]);
     assert_restored(&mut driver, ("early", 1), &first[1]);
     assert_restored(&mut driver, ("early-prices", 0), &prices[..2]);
+}
+
+#[test]
+fn a_wiped_node_is_restored_from_an_s3_server() {
+    if setup::seaweedfs().expect("SeaweedFS installs").is_none() {
+        // Written past the test harness, which would hide the line of a test that passes.
+        let line = b"NOT RUN: neither weed nor micromamba, which installs it, is on the path\n";
+        return std::io::Write::write_all(&mut std::io::stdout(), line).expect("printed");
+    }
+    let store = SeaweedFs::start().expect("SeaweedFS");
+    let options =
+        FAST.iter().fold(NodeOptions::default(), |all, (key, value)| all.with(key, value));
+    let location = store.options("backup/a b").into_iter();
+    let options = location.fold(options, |all, (key, value)| all.with(key, &value));
+    let mut node = TestNode::started(Broker::Keld, options).expect("a node");
+    let broker = node.bootstrap();
+    keld(&broker, &format!("topic create events {TIERED}"));
+    let mut driver = start(Client::ConfluentPython, &broker);
+    for _segment in 0..2 {
+        produce(&mut driver, "events", 0, &numbered(5, "a"));
+        upload(&broker, "events", 1);
+    }
+    let events = committed(&mut driver, ("events", 0), 10);
+    keld(&broker, "group reset g events -p 0 --to 7 --execute");
+    flush(&broker);
+    driver.kill();
+
+    node.kill();
+    node.wipe().expect("wiped");
+    assert!(node.format(&["-t", "c2Vjb25kLWNsdXN0ZXItMg"]).expect("formatted").0.success());
+    node.start().expect("it starts");
+    let broker = node.bootstrap();
+    keld(&broker, "restore");
+    let mut driver = start(Client::ConfluentPython, &broker);
+    let position = json!({ "group": "g", "topic": "events", "partition": 0 });
+    assert_eq!(driver.call("committed", position), 7);
+    assert_restored(&mut driver, ("events", 0), &events);
 }
 
 /// Kills and wipes `node`, and restarts it as the new cluster `cluster_id` with its remote storage
