@@ -65,7 +65,7 @@ pub(crate) struct Committer {
     queue: Mutex<Queue>,
     /// Wakes a round of disk syncs (group commit) that is waiting for more appends to arrive.
     /// Signalled when as many appends as expected have arrived.
-    bell: Arc<dyn Wakeup>,
+    wakeup: Arc<dyn Wakeup>,
     /// The measured costs of syncing files and whole volumes. Only the group commit round in flight
     /// uses them.
     costs: Mutex<SyncCosts>,
@@ -211,7 +211,7 @@ impl Committer {
             role: OnceLock::new(),
             volume,
             queue: Mutex::default(),
-            bell: env.spawn.bell(),
+            wakeup: env.spawn.bell(),
             costs: Mutex::default(),
             linger: Mutex::default(),
         })
@@ -231,7 +231,7 @@ impl Committer {
         queue.demand.is_awaited |= demand.is_awaited;
         if queue.is_gathering && queue.is_complete() {
             queue.is_gathering = false;
-            self.bell.ring();
+            self.wakeup.ring();
         }
         if queue.waiting.is_empty() || queue.phase == Phase::Running {
             return;
@@ -370,7 +370,7 @@ impl Committer {
                     return is_complete;
                 }
             }
-            if !self.bell.wait(left) {
+            if !self.wakeup.wait(left) {
                 let mut queue = locked(&self.queue);
                 queue.is_gathering = false;
                 return queue.is_complete();
