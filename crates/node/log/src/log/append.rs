@@ -380,6 +380,9 @@ impl PartitionLog {
         has_aborted: bool,
     ) -> Result<(), LogError> {
         self.write_partition_metadata()?;
+        if let Some(first) = batches.first() {
+            self.remove_stale_epochs(first.header.partition_leader_epoch)?;
+        }
         for batch in batches {
             self.assign_epoch(batch.header.partition_leader_epoch, batch.header.base_offset)?;
         }

@@ -2,6 +2,7 @@
 
 use super::PartitionLog;
 use crate::checkpoint;
+use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::{self, SegmentFile};
 use crate::metadata_files;
@@ -39,6 +40,45 @@ impl PartitionLog {
         let text = checkpoint::encode_epochs(self.epochs.entries());
         self.shared.replace_file(&self.dir.join(file_names::LEADER_EPOCHS), text.as_bytes())?;
         self.metadata_files.lacks_epochs = false;
+        self.metadata_files.stale_epoch = None;
+        Ok(())
+    }
+
+    /// Brings `leader-epoch-checkpoint`, which had the entries `saved`, in line with a log that was
+    /// just loaded. A later recovery reads only the batches after the recovery point, so the file
+    /// must be durable before that point passes an epoch's start. `has_synced_segments` tells
+    /// whether this load has moved the recovery point.
+    pub(super) fn save_recovered_epochs(
+        &mut self,
+        mut saved: LeaderEpochCache,
+        has_synced_segments: bool,
+    ) -> Result<(), LogError> {
+        let newest = saved.latest().map(|(epoch, _)| epoch);
+        // Kafka leaves such an entry in every idle partition, so its removal waits for an append.
+        self.metadata_files.stale_epoch = newest.filter(|_| saved.truncate_from_end(self.log_end));
+        if saved == self.epochs && !has_synced_segments {
+            return Ok(());
+        }
+        match self.write_epochs() {
+            // The next append writes the file.
+            Err(LogError::NoSpace { .. }) => {
+                self.metadata_files.lacks_epochs = true;
+                Ok(())
+            }
+            // A file that cannot be read is rebuilt at every load.
+            Err(LogError::Unusable { .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Durably removes entries without records from `leader-epoch-checkpoint`, if they would claim
+    /// the records of `epoch` that are about to be appended. Recovery replaces such an entry only
+    /// with a newer epoch.
+    pub(super) fn remove_stale_epochs(&mut self, epoch: LeaderEpoch) -> Result<(), LogError> {
+        if self.metadata_files.stale_epoch.is_some_and(|stale| epoch <= stale) {
+            return self.write_epochs();
+        }
+        self.metadata_files.stale_epoch = None;
         Ok(())
     }
 

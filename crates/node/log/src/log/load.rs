@@ -87,10 +87,13 @@ impl PartitionLog {
         log.load_segments(now_ms)?;
         log.drop_emptied_segments()?;
         log.load_epochs()?;
+        let (saved_epochs, recovery_point) = (log.epochs.clone(), log.durable);
         log.load_end(shutdown, now_ms)?;
         log.epochs.truncate_from_end(log.log_end);
         log.fill_epochs()?;
         log.restore_remote_epochs()?;
+        let has_synced_segments = shutdown == Shutdown::Unclean && log.durable > recovery_point;
+        log.save_recovered_epochs(saved_epochs, has_synced_segments)?;
         log.epochs.truncate_from_start(log.log_start);
         log.set_high_watermark(high_watermark);
         if shutdown == Shutdown::Unclean {

@@ -40,6 +40,7 @@ impl PartitionLog {
             && self.durable == self.log_end
             && self.unsynced.sealed.is_empty()
             && self.metadata_files.has_topic_id
+            && self.metadata_files.stale_epoch.is_none()
             && self.is_compaction_settled()
             && super::retention::locked(&self.removed).is_empty()
             && self.producers.entries().len() <= PRODUCERS_MAX

@@ -2,7 +2,7 @@
 
 use crate::journal::lease::Lease;
 use keld_env::File;
-use keld_types::Offset;
+use keld_types::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -67,6 +67,9 @@ pub(super) struct MetadataFiles {
     /// Whether `leader-epoch-checkpoint` is out of date. The file is written before a new epoch's
     /// first record.
     pub(super) lacks_epochs: bool,
+    /// The newest epoch that `leader-epoch-checkpoint` lists although the log has none of its
+    /// records, as after a power loss.
+    pub(super) stale_epoch: Option<LeaderEpoch>,
     pub(super) writes: ChangeCounter,
 }
 

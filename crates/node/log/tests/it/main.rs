@@ -10,6 +10,7 @@ mod compacting;
 mod crash;
 mod disk_faults;
 mod durability;
+mod epoch_recovery;
 mod file_descriptors;
 mod journal;
 mod kafka_fixture;
