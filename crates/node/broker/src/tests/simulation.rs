@@ -92,6 +92,16 @@ fn five_nodes_keep_their_invariants_under_faults() {
     check_seeds(run::run, variable("KELD_SIM_SEEDS").unwrap_or(SEEDS));
 }
 
+/// In this seed, a coordinator is paused between a transaction's markers and its completion record,
+/// and then keeps its leader epoch.
+#[test]
+fn a_transaction_completes_after_its_coordinator_was_paused() {
+    const SEED: u64 = 3349;
+    if let Err(failure) = run_caught(run::run, SEED) {
+        panic!("{}KELD_SIM_SEED={SEED} fails: {}", failure.journal, failure.reason);
+    }
+}
+
 /// Runs `count` seeds of `scenario`, or the one that `KELD_SIM_SEED` names, and panics if one fails.
 fn check_seeds(scenario: Scenario, count: u64) {
     let alone = variable("KELD_SIM_SEED");

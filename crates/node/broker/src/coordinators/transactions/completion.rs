@@ -111,7 +111,9 @@ impl CompletionTask {
             // Waiting requests may retry now. Their replies are ordered after this record.
             self.ended.notify_waiters();
             match asked.reply().await {
-                TransactionReply::Error(ErrorCode::NOT_COORDINATOR) => return,
+                // An append also fails with this code while the leadership lease is lost. If the
+                // lease returns in the same epoch, no other task would complete the transaction.
+                TransactionReply::Error(ErrorCode::NOT_COORDINATOR) if !is_served() => return,
                 TransactionReply::Error(error) => {
                     let transactional_id = &it.transactional_id;
                     tracing::debug!(
