@@ -6,8 +6,11 @@
 //! `cargo xtask check` and `cargo xtask guard` run meanwhile, at the lowest priority. A failed step
 //! ends the run, but a failed test does not, so that one failure cannot hide another.
 
+mod panic_excerpts;
+
 use crate::cargo::{self, cargo};
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use panic_excerpts::PanicExcerpts;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
@@ -70,6 +73,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     for (name, time) in &done {
         print_line(&format!("  {:>5} s  {name}", time.as_secs()));
     }
+    counts.panics.lines.iter().for_each(|line| print_line(line));
     print_line(&format!("{} passed, {} failed", counts.passed, counts.failed));
     ensure!(counts.failed == 0, "{} tests failed: {}", counts.failed, counts.names.join(", "));
     ensure!(counts.passed > 0, "no test ran");
@@ -118,6 +122,7 @@ struct Counts {
     passed: u64,
     failed: u64,
     names: Vec<String>,
+    panics: PanicExcerpts,
 }
 
 /// Runs the Cargo test targets `targets`, forwards their output and adds their results to `counts`.
@@ -155,6 +160,7 @@ fn tests(
             begin();
         }
         print_line(&line);
+        counts.panics.read(&line);
         if let Some(name) =
             line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"))
         {
