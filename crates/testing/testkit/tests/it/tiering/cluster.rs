@@ -5,7 +5,7 @@
 
 use super::fixture::{
     FAST, LOG_START, Ledger, await_finding, await_no_problem, await_remote_only, base_offset,
-    create_topic, files, keld, list_offset, reassign,
+    create_topic, files, keld, list_offset, reassign, start_s3_server,
 };
 use crate::support::{numbered, produce, start};
 use anyhow::ensure;
@@ -31,12 +31,7 @@ fn consumers_read_across_the_tiers_of_a_directory_under_kills() {
 
 #[test]
 fn consumers_read_across_the_tiers_of_an_s3_server_under_kills() {
-    if keld_testkit::setup::seaweedfs().expect("SeaweedFS installs").is_none() {
-        // Written past the test harness, which would hide the line of a test that passes.
-        let line = b"NOT RUN: neither weed nor micromamba, which installs it, is on the path\n";
-        return std::io::Write::write_all(&mut std::io::stdout(), line).expect("printed");
-    }
-    let store = SeaweedFs::start().expect("SeaweedFS");
+    let Some(store) = start_s3_server() else { return };
     a_wrong_secret_is_rejected(&store);
     read_under_kills(&store.options("tiered/a b"), rounds());
 }

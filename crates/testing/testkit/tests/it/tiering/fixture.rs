@@ -3,7 +3,7 @@
 
 use crate::support::{TIMESTAMP, offsets, poll, unique};
 use anyhow::{Context, Result, ensure};
-use keld_testkit::{Driver, TestCluster, ask, ask_at, eventually, setup, to_hex};
+use keld_testkit::{Driver, SeaweedFs, TestCluster, ask, ask_at, eventually, setup, to_hex};
 use keld_types::ErrorCode;
 use keld_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -324,4 +324,15 @@ impl Ledger {
 
 fn timestamp_of(number: usize) -> i64 {
     TIMESTAMP + number as i64 * 1000
+}
+
+/// Starts SeaweedFS. Prints the reason and returns `None` if this machine cannot install it.
+pub(super) fn start_s3_server() -> Option<SeaweedFs> {
+    if setup::seaweedfs().expect("SeaweedFS installs").is_none() {
+        // Written past the test harness, which would hide the line of a test that passes.
+        let line = b"NOT RUN: neither weed nor micromamba, which installs it, is on the path\n";
+        std::io::Write::write_all(&mut std::io::stdout(), line).expect("printed");
+        return None;
+    }
+    Some(SeaweedFs::start().expect("SeaweedFS"))
 }

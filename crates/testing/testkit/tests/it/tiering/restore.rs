@@ -3,13 +3,13 @@
 
 use super::fixture::{
     FAST, FIRST_PENDING_UPLOAD, LATEST, LOCAL_START, base_offset, files, keld, list_offset,
-    try_keld,
+    start_s3_server, try_keld,
 };
 use crate::registry::registry;
 use crate::support::{numbered, poll, produce, start, unique};
 use anyhow::ensure;
 use keld_testkit::{
-    Broker, Client, ClusterPlan, Driver, NodeOptions, SeaweedFs, Serializer, TestCluster, TestNode,
+    Broker, Client, ClusterPlan, Driver, NodeOptions, Serializer, TestCluster, TestNode,
     eventually, setup,
 };
 use serde_json::{Value, json};
@@ -293,12 +293,7 @@ fn a_wiped_cluster_is_restored_from_the_bucket() {
 
 #[test]
 fn a_wiped_node_is_restored_from_an_s3_server() {
-    if setup::seaweedfs().expect("SeaweedFS installs").is_none() {
-        // Written past the test harness, which would hide the line of a test that passes.
-        let line = b"NOT RUN: neither weed nor micromamba, which installs it, is on the path\n";
-        return std::io::Write::write_all(&mut std::io::stdout(), line).expect("printed");
-    }
-    let store = SeaweedFs::start().expect("SeaweedFS");
+    let Some(store) = start_s3_server() else { return };
     let options =
         FAST.iter().fold(NodeOptions::default(), |all, (key, value)| all.with(key, value));
     let location = store.options("backup/a b").into_iter();
