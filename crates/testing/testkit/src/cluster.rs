@@ -410,14 +410,23 @@ impl TestCluster {
     /// Waits until every running broker reports a leader and a full ISR for every partition.
     #[track_caller]
     pub fn await_in_sync(&self, topic: &str) -> Vec<PartitionState> {
-        eventually_within("all replicas are in sync", TIMEOUT, || {
+        let what = "all replicas are in sync";
+        self.await_partitions_on_all_brokers(what, topic, PartitionState::is_in_sync)
+    }
+
+    /// Waits until every running broker reports that every partition of `topic` satisfies `wanted`.
+    #[track_caller]
+    pub fn await_partitions_on_all_brokers(
+        &self,
+        what: &str,
+        topic: &str,
+        wanted: impl Fn(&PartitionState) -> bool,
+    ) -> Vec<PartitionState> {
+        eventually_within(what, TIMEOUT, || {
             let mut last = Vec::new();
             for id in self.running_brokers() {
                 last = self.partitions_seen_by(id, topic)?;
-                ensure!(
-                    last.iter().all(PartitionState::is_in_sync),
-                    "according to node {id}: {last:?}"
-                );
+                ensure!(last.iter().all(&wanted), "according to node {id}: {last:?}");
             }
             ensure!(!last.is_empty(), "no broker is running");
             Ok(last)

@@ -24,8 +24,8 @@ mod shares;
 
 use crate::support::unique;
 use keld_testkit::{
-    AckGap, Client, ClusterPlan, History, Outcome, Reader, TestCluster, Tools, Workload,
-    eventually, try_within,
+    AckGap, Client, ClusterPlan, History, Outcome, PartitionState, Reader, TestCluster, Tools,
+    Workload, eventually, try_within,
 };
 use keld_types::ErrorCode;
 use keld_wire::messages::alter_partition_reassignments_request::{
@@ -173,9 +173,15 @@ impl Stage {
     #[track_caller]
     fn await_in_sync(&self, node: i32, wanted: bool) {
         let what = format!("node {node} in sync: {wanted}");
-        self.cluster.await_partitions(&what, &self.topic, |state| {
+        let is_reached = |state: &PartitionState| {
             !state.replicas.contains(&node) || state.isr.contains(&node) == wanted
-        });
+        };
+        if wanted {
+            // A broker that was paused or isolated still reports the ISR from before the fault.
+            self.cluster.await_partitions_on_all_brokers(&what, &self.topic, is_reached);
+        } else {
+            self.cluster.await_partitions(&what, &self.topic, is_reached);
+        }
     }
 
     /// A broker that does not lead the partition.

@@ -41,7 +41,7 @@ fn the_active_controller_that_is_also_a_partition_leader_is_paused_for_15_second
     let mut stage = Stage::start(ClusterPlan::keld(3)).with(Client::Java);
     let controller = stage.cluster.await_controller(None);
     stands_still(&mut stage, controller);
-    assert_ne!(stage.cluster.await_controller(None), controller);
+    assert_ne!(stage.cluster.await_controller(None), controller, "it is the controller again");
     let silence = stage.finish();
     assert!(silence.length_ms < SILENCE_MS, "{silence:?}");
 }
