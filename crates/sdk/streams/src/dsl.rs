@@ -12,6 +12,7 @@ mod process;
 mod stream;
 mod suppress;
 mod table;
+mod watermarks;
 mod windowed;
 
 pub use global_tables::GlobalTable;
@@ -95,6 +96,38 @@ impl Topology {
         self.plan().lifetimes.insert(name.to_owned(), lifetime);
     }
 
+    /// Closes windows by watermarks instead of stream time.
+    ///
+    /// A window then closes once every input partition has passed its end plus the grace period,
+    /// also behind a repartition topic, so a partition that is read faster than the others makes
+    /// no record late. A partition that is read to its end and has had no record for
+    /// `idle_timeout` follows the wall clock minus `idle_timeout`, so windows also close without
+    /// input.
+    ///
+    /// The topology may have tumbling and hopping windows, but no window behind another one. It
+    /// is rejected if it has sliding or session windows, stream-stream joins or suppression.
+    ///
+    /// ```
+    /// use keld_streams::{TestDriver, Topology, Windowed, Windows};
+    /// use std::time::Duration;
+    ///
+    /// let topology = Topology::new();
+    /// let minutes = Windows::Tumbling { size: Duration::from_secs(60), grace: Duration::ZERO };
+    /// let visits = topology.stream::<String, String>("visits").group_by_key();
+    /// visits.windowed(minutes).on_close().count("minutes").to("counts");
+    /// topology.use_watermarks(Duration::from_secs(10));
+    ///
+    /// let mut driver = TestDriver::new(topology)?;
+    /// driver.topic("visits").send("home".to_owned(), "GET".to_owned(), 0);
+    /// driver.advance(Duration::from_secs(70));
+    /// let counts: Vec<(Windowed<String>, u64, i64)> = driver.topic("counts").read();
+    /// assert_eq!(counts.len(), 1);
+    /// # Ok::<(), keld_streams::TopologyError>(())
+    /// ```
+    pub fn use_watermarks(&self, idle_timeout: Duration) {
+        self.plan().idle_timeout_ms = Some(millis(idle_timeout));
+    }
+
     fn read<K: Field, V: Field>(&self, topic: Topic) -> Stream<'_, K, V> {
         let node = self.plan().node(topic.to_string(), Vec::new());
         let outlet: Arc<Downstream<OperatorFn<K, V>>> = Downstream::of(node.0);
@@ -146,6 +179,7 @@ impl Topology {
     /// Validates the topology and returns the operator graph that tasks run.
     pub(crate) fn into_plan(self) -> Result<Plan, TopologyError> {
         let mut plan = self.plan.into_inner();
+        watermarks::prepare(&mut plan);
         plan.finish();
         if plan.problems.is_empty() {
             Ok(plan)

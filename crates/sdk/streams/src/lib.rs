@@ -40,6 +40,7 @@ mod task;
 mod task_state;
 mod test_driver;
 mod topology_graph;
+mod watermark;
 mod window;
 
 pub use application::{

@@ -78,6 +78,9 @@ struct Counters {
     /// The last sequence number that the state store has issued. These numbers distinguish records
     /// with equal key and timestamp.
     number: u32,
+    /// The watermark of a window store, if the topology uses watermarks. It replaces `seen`, and
+    /// is persisted in a store of its own instead of the snapshot.
+    watermark: Option<i64>,
 }
 
 /// A key-value store with commit and rollback, held in memory and optionally spilled to disk.
@@ -105,7 +108,7 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn new(shape: StoreOptions) -> Self {
-        let counters = Counters { latest: -1, seen: -1, number: 0 };
+        let counters = Counters { latest: -1, seen: -1, number: 0, watermark: None };
         Self {
             shape,
             slots: Slots::new(shape.is_sorted),
@@ -336,15 +339,35 @@ impl Store {
     /// timestamps have expired.
     pub(crate) fn horizon(&self) -> i64 {
         let retention = self.shape.kind.retention();
-        retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
+        let Counters { latest, watermark, .. } = self.counters;
+        let now = watermark.map_or(latest, |watermark| watermark.min(latest));
+        retention.map_or(i64::MIN, |retention| now - retention + 1)
     }
 
     /// Records that the state store's operator has seen a record with the timestamp `time`. Returns
-    /// the largest timestamp seen so far, before and after this call.
+    /// the largest timestamp seen so far, before and after this call. With a watermark, which
+    /// records do not advance, returns that twice.
     pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
+        if let Some(watermark) = self.counters.watermark {
+            return (watermark, watermark);
+        }
         let before = self.counters.seen;
         self.counters.seen = before.max(time);
         (before, self.counters.seen)
+    }
+
+    /// Makes a restored window store follow a watermark. Without a `persisted` one, the store is
+    /// new or has followed stream time so far, and continues from there.
+    pub(crate) fn load_watermark(&mut self, persisted: Option<i64>) {
+        self.counters.watermark = Some(persisted.unwrap_or(self.counters.seen));
+        self.counters_before = self.counters;
+    }
+
+    /// Advances the watermark, which never decreases. Returns it before and after this call.
+    pub(crate) fn advance_watermark(&mut self, watermark: i64) -> (i64, i64) {
+        let before = self.counters.watermark.unwrap_or(self.counters.seen);
+        self.counters.watermark = Some(before.max(watermark));
+        (before, before.max(watermark))
     }
 
     /// Returns a sequence number that distinguishes records with equal key and timestamp.
@@ -509,7 +532,7 @@ impl Store {
                     slot.is_saved = true;
                 }
             }
-            self.counters = Counters { latest, seen, number };
+            self.counters = Counters { latest, seen, number, watermark: None };
             self.counters_before = self.counters;
         }
         self.keyspace = Some(keyspace);
@@ -524,7 +547,7 @@ impl Store {
     ) -> Option<(Keyspace, Changes, [i64; 3])> {
         let keyspace = self.keyspace.clone()?;
         debug_assert!(self.changed.is_empty(), "only committed changes are written to disk");
-        let Counters { latest, seen, number } = self.counters;
+        let Counters { latest, seen, number, .. } = self.counters;
         let counters = [latest, seen, i64::from(number)];
         if !self.run.is_empty() {
             return Some((

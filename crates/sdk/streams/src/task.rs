@@ -16,6 +16,9 @@ use std::time::Duration;
 /// durations to a larger timestamp could overflow.
 const TIMESTAMP_MAX: i64 = 253_402_300_799_999;
 
+/// The only key in the store that persists a windowed aggregation's watermark.
+const WATERMARK_KEY: &[u8] = b"watermark";
+
 /// A stream task's stream time and the due times of its periodic callbacks. A rollback restores
 /// these together with the state stores.
 #[derive(Clone, Debug)]
@@ -113,6 +116,41 @@ impl Task {
                 let done = run(state, now);
                 settle(state, done)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Loads the persisted watermarks of the windowed aggregations. Call once, after the restore
+    /// and before the first record.
+    pub(crate) fn load_watermarks(&mut self) -> Result<(), StateError> {
+        for windows in &self.plan.fixed_windows {
+            let Some(watermark_store) = windows.watermark_store else { continue };
+            let persisted = self.state.get::<i64>(watermark_store, WATERMARK_KEY)?;
+            self.state.store_mut(windows.store).load_watermark(persisted.map(|(_, it)| it));
+        }
+        Ok(())
+    }
+
+    /// Advances the watermark of the windowed aggregations among `stores`, and emits the final
+    /// results of the windows that close. Call before every commit, so that a window store is never
+    /// committed without its watermark.
+    pub(crate) fn close_windows(
+        &mut self,
+        stores: &[StoreId],
+        watermark: i64,
+    ) -> Result<(), StateError> {
+        let Self { plan, state, .. } = self;
+        state.source = None;
+        for windows in plan.fixed_windows.iter().filter(|it| stores.contains(&it.store)) {
+            let Some(watermark_store) = windows.watermark_store else { continue };
+            let (before, now) = state.store_mut(windows.store).advance_watermark(watermark);
+            let persisted = state.get::<i64>(watermark_store, WATERMARK_KEY)?;
+            if persisted.is_none_or(|(_, persisted)| persisted != now) {
+                let wall_ms = state.wall_ms;
+                state.store_mut(watermark_store).put(WATERMARK_KEY, wall_ms, &now.to_be_bytes());
+            }
+            let done = (windows.close)(state, before, now);
+            settle(state, done)?;
         }
         Ok(())
     }

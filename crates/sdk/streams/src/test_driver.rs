@@ -6,7 +6,8 @@ use crate::task::Task;
 use crate::task_state::{
     Counts, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
 };
-use crate::topology_graph::{Plan, Topic};
+use crate::topology_graph::{Plan, Subtopology, Topic};
+use crate::watermark::{UpstreamTask, WatermarkRecord, WatermarkTracker};
 use crate::window::millis;
 use keld_types::TopicName;
 use std::collections::{BTreeMap, VecDeque};
@@ -39,6 +40,8 @@ pub struct TestDriver {
     /// The output records that the test has not read yet, by topic. The key `None` holds the
     /// dead-letter records.
     written: BTreeMap<Option<Topic>, VecDeque<OutputRecord>>,
+    /// Each subtopology with its watermark. Empty unless the topology uses watermarks.
+    watermarks: Vec<(Subtopology, WatermarkTracker)>,
 }
 
 impl TestDriver {
@@ -47,9 +50,11 @@ impl TestDriver {
         let plan = Arc::new(topology.into_plan()?);
         let globals = Globals::new(plan.globals.len());
         let mut task = Task::new(&plan, &globals, TaskConfig::default());
-        task.punctuate(0).unwrap_or_else(|error| unreadable(&error));
+        let started = task.load_watermarks().and_then(|()| task.punctuate(0));
+        started.unwrap_or_else(|error| unreadable(&error));
+        let watermarks = watermark_trackers(&plan);
         let (offsets, written) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { task, plan, globals, wall_ms: 0, offsets, written })
+        Ok(Self { task, plan, globals, wall_ms: 0, offsets, written, watermarks })
     }
 
     /// Returns a handle for writing to or reading from topic `name`.
@@ -72,11 +77,18 @@ impl TestDriver {
             || self.plan.globals.iter().any(|global| global.topic == topic)
     }
 
-    /// Advances the wall clock and runs due punctuations. Only records advance stream time.
+    /// Advances the wall clock and runs due punctuations. Only records advance stream time, but the
+    /// watermark of an idle topic follows the clock.
     pub fn advance(&mut self, duration: Duration) {
         self.wall_ms += millis(duration);
         self.task.punctuate(self.wall_ms).unwrap_or_else(|error| unreadable(&error));
         self.deliver();
+        for (subtopology, tracker) in &mut self.watermarks {
+            for topic in &subtopology.topics {
+                tracker.observe_end(&topic_name(topic), self.wall_ms);
+            }
+        }
+        self.close_windows();
     }
 
     /// Returns the value of `key` in the state store `name`.
@@ -127,10 +139,34 @@ impl TestDriver {
                 self.globals.lock(GlobalId(place)).restore(key, entry);
             }
         }
+        if self.task.timestamp_error(source.timestamp, self.wall_ms).is_none() {
+            for (_, tracker) in &mut self.watermarks {
+                tracker.observe_record(&source.topic, source.timestamp, self.wall_ms);
+            }
+        }
         let readers = self.plan.readers_of(topic);
         let done = self.task.process(&readers, source, self.wall_ms);
         done.and_then(|()| self.task.punctuate(self.wall_ms))
             .unwrap_or_else(|error| unreadable(&error));
+    }
+
+    /// Closes windows and passes the watermarks downstream. Each round passes them through at least
+    /// one more repartition topic.
+    fn close_windows(&mut self) {
+        let count = self.watermarks.len();
+        for index in (0..count).flat_map(|_round| 0..count) {
+            let (subtopology, tracker) = &self.watermarks[index];
+            let sender = UpstreamTask { subtopology: index, partition: 0 };
+            let record = WatermarkRecord { sender, watermark: tracker.watermark() };
+            let closed = self.task.close_windows(&subtopology.stores, record.watermark);
+            closed.unwrap_or_else(|error| unreadable(&error));
+            self.deliver();
+            for (reader, tracker) in &mut self.watermarks {
+                for topic in &reader.topics {
+                    tracker.observe_upstream(&topic_name(topic), record);
+                }
+            }
+        }
     }
 
     /// Delivers the stream task's output records to the test driver's topics. Records for a topic
@@ -145,7 +181,7 @@ impl TestDriver {
                     && self.plan.readers.iter().any(|reader| reader.topic == *topic)
                 {
                     let source = Source {
-                        topic: TopicName::new(topic.name("test")),
+                        topic: topic_name(topic),
                         partition: 0,
                         offset: 0,
                         timestamp: written.timestamp,
@@ -161,6 +197,28 @@ impl TestDriver {
             self.process(&topic, source);
         }
     }
+}
+
+fn topic_name(topic: &Topic) -> TopicName {
+    TopicName::new(topic.name("test"))
+}
+
+fn watermark_trackers(plan: &Plan) -> Vec<(Subtopology, WatermarkTracker)> {
+    let Some(idle_timeout_ms) = plan.idle_timeout_ms else { return Vec::new() };
+    let all = plan.parts();
+    let tracker = |reader: &Subtopology| {
+        let mut tracker = WatermarkTracker::new(idle_timeout_ms);
+        for topic in &reader.topics {
+            if let Topic::External(_) = topic {
+                tracker.add_input(topic_name(topic), 0);
+            }
+            for subtopology in (0..all.len()).filter(|it| all[*it].repartitions_to(topic, plan)) {
+                tracker.add_upstream(topic_name(topic), UpstreamTask { subtopology, partition: 0 });
+            }
+        }
+        tracker
+    };
+    all.iter().map(|reader| (reader.clone(), tracker(reader))).collect()
 }
 
 fn unreadable(error: &StateError) -> ! {
@@ -192,7 +250,7 @@ impl<K: Field, V: Field> TestTopic<'_, K, V> {
     /// If the key or value cannot be serialized, or state cannot be read.
     pub fn send(&mut self, key: K, value: V, timestamp: i64) {
         let source = Source {
-            topic: TopicName::new(self.topic.name("test")),
+            topic: topic_name(&self.topic),
             partition: 0,
             offset: 0,
             timestamp,
@@ -202,6 +260,7 @@ impl<K: Field, V: Field> TestTopic<'_, K, V> {
         };
         self.driver.process(&self.topic, source);
         self.driver.deliver();
+        self.driver.close_windows();
     }
 
     /// Returns the key, value and timestamp of each record that the topology has written to this

@@ -177,6 +177,18 @@ pub(crate) struct Punctuation {
 /// A punctuation callback. It receives the current time in Unix milliseconds.
 pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> OperatorResult + Send + Sync;
 
+/// A callback that emits the final results of the windows that close when the watermark advances
+/// from the first time to the second, in Unix milliseconds.
+pub(crate) type CloseWindows = dyn Fn(&mut State, i64, i64) -> OperatorResult + Send + Sync;
+
+/// An aggregation in tumbling or hopping windows, which a watermark can close.
+pub(crate) struct FixedWindowPlan {
+    pub(crate) store: StoreId,
+    /// The store that persists the aggregation's watermark, if the topology uses watermarks.
+    pub(crate) watermark_store: Option<StoreId>,
+    pub(crate) close: Arc<CloseWindows>,
+}
+
 /// The complete topology graph, shared by all tasks.
 #[derive(Default)]
 pub(crate) struct Plan {
@@ -186,6 +198,9 @@ pub(crate) struct Plan {
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) punctuations: Vec<Punctuation>,
+    pub(crate) fixed_windows: Vec<FixedWindowPlan>,
+    /// The idle timeout of input partitions in milliseconds, if the topology uses watermarks.
+    pub(crate) idle_timeout_ms: Option<i64>,
     /// The time to live of the keys in each state store that has one, in milliseconds, by store
     /// name.
     pub(crate) lifetimes: BTreeMap<String, i64>,
@@ -205,6 +220,14 @@ pub(crate) struct Subtopology {
     pub(crate) nodes: Vec<NodeId>,
     pub(crate) topics: BTreeSet<Topic>,
     pub(crate) stores: Vec<StoreId>,
+}
+
+impl Subtopology {
+    /// Whether this subtopology of `plan` writes to the repartition topic `topic`.
+    pub(crate) fn repartitions_to(&self, topic: &Topic, plan: &Plan) -> bool {
+        matches!(topic, Topic::Repartition(_))
+            && plan.sinks.iter().any(|(sink, node)| sink == topic && self.nodes.contains(node))
+    }
 }
 
 impl Plan {

@@ -10,6 +10,7 @@
 mod commit;
 mod input_partitions;
 mod membership;
+mod watermarks;
 
 use super::ApplicationError;
 use super::instance_state::{Process, StateQuery};
@@ -32,6 +33,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use watermarks::{EndOffsetLookup, TaskWatermark};
 
 /// The poll timeout of an idle worker.
 const IDLE_POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -133,6 +135,8 @@ struct ActiveTask {
     /// For each of the task's state stores, the ID of its changelog topic and the first changelog
     /// offset that the store does not contain yet.
     logs: BTreeMap<StoreId, ([u8; 16], Offset)>,
+    /// `None` unless the topology uses watermarks.
+    watermark: Option<TaskWatermark>,
 }
 
 #[derive(Debug)]
@@ -182,6 +186,7 @@ pub(super) struct Worker {
     standbys: BTreeMap<TaskId, Standby>,
     /// The number of transactions that the worker has aborted since its last successful commit.
     aborts: u32,
+    end_offset_lookup: EndOffsetLookup,
 }
 
 impl Worker {
@@ -267,6 +272,7 @@ impl Worker {
             tasks: BTreeMap::new(),
             standbys: BTreeMap::new(),
             aborts: 0,
+            end_offset_lookup: EndOffsetLookup::Due(now),
         })
     }
 
@@ -461,7 +467,8 @@ impl Worker {
         };
         self.process.env.spawn.spawn("streams restore", Box::pin(task));
         let phase = Phase::Restoring(restored);
-        self.tasks.insert(at, ActiveTask { inputs, phase, logs: BTreeMap::new() });
+        let watermark = TaskWatermark::new(&self.process, at);
+        self.tasks.insert(at, ActiveTask { inputs, phase, logs: BTreeMap::new(), watermark });
         Ok(())
     }
 
@@ -487,7 +494,7 @@ impl Worker {
     fn take_restored(&mut self) -> Result<(), WorkerError> {
         for work in self.tasks.values_mut() {
             let Phase::Restoring(restored) = &mut work.phase else { continue };
-            let Restored { task, logs } = match restored.try_recv() {
+            let Restored { mut task, logs } = match restored.try_recv() {
                 Ok(Ok(restored)) => restored,
                 Ok(Err(ApplicationError::Client(error))) => return Err(error.into()),
                 Ok(Err(ApplicationError::Stuck(reason))) => {
@@ -501,6 +508,7 @@ impl Worker {
             };
             let partitions: Vec<TopicPartition> = work.inputs.partitions().cloned().collect();
             self.consumer.resume(&partitions)?;
+            task.load_watermarks()?;
             work.logs = logs;
             work.phase = Phase::Running(Box::new(task), Counts::default());
         }
@@ -519,7 +527,9 @@ impl Worker {
             loop {
                 let next = work.inputs.next();
                 let is_last = next.is_none();
-                if let Some((readers, source)) = next {
+                if let Some((readers, source)) = next
+                    && work.watermark.as_mut().is_none_or(|it| it.observe(task, &source, wall_ms))
+                {
                     task.process(readers, source, wall_ms)?;
                 }
                 task.punctuate(wall_ms)?;

@@ -1,7 +1,7 @@
 //! Windowed aggregations.
 //!
-//! A window closes when stream time passes its end plus the grace period. Records for a closed
-//! window are counted as late and dropped.
+//! A window closes when stream time, or the watermark if the topology uses watermarks, passes its
+//! end plus the grace period. Records for a closed window are counted as late and dropped.
 
 use super::Topology;
 use super::stream::Stream;
@@ -10,7 +10,7 @@ use crate::record_forwarding::{Change, Downstream, OperatorResult, Record, Updat
 use crate::serdes::Data;
 use crate::store::{Kind, StoreOptions, window_key, window_of};
 use crate::task_state::{State, StateError, StoreId};
-use crate::topology_graph::{NodeId, StorePlan, Types};
+use crate::topology_graph::{FixedWindowPlan, NodeId, StorePlan, Types};
 use crate::window::{Fixed, Window, Windowed, Windows, millis};
 use std::fmt;
 use std::sync::Arc;
@@ -141,6 +141,18 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
         if !is_final {
             emit_changes(topology, store, &out, move |state, at| windowed(state, store, at, size));
         }
+        if !is_sliding {
+            let out = Arc::clone(&out);
+            let close = move |state: &mut State, before: i64, now: i64| match is_final {
+                true => {
+                    emit_final(state, store, &out, size, closed_starts(before, now, size, grace))
+                }
+                false => Ok(()),
+            };
+            let close = Arc::new(close);
+            let windows = FixedWindowPlan { store, watermark_store: None, close };
+            topology.plan().fixed_windows.push(windows);
+        }
         (table, Self { store, out, is_final, windows, size, advance, grace })
     }
 
@@ -204,9 +216,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
             let old = state.get::<A>(self.store, &window_key(&key, window.start, 0))?;
             self.update(state, record, &key, window, old)?;
         }
-        // Ends are exclusive: a window is closed once stream time reaches its end plus the grace.
-        let first = if before < 0 { 0 } else { before - windows.grace - self.size + 1 };
-        self.emit_closed(state, first, closed - self.size)
+        let (first, last) = closed_starts(before, now, self.size, windows.grace);
+        self.emit_closed(state, first, last)
     }
 
     /// Adds `record` to the aggregate of the time window `window`. `old` is the window's stored
@@ -252,17 +263,35 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
     /// Emits the final results of the time windows whose start is in `first..=last`, if the
     /// aggregation is set to emit only when a window closes (`on_close`).
     fn emit_closed(&self, state: &mut State, first: i64, last: i64) -> OperatorResult {
-        if !self.is_final || last < 0 {
-            return Ok(());
+        match self.is_final {
+            true => emit_final(state, self.store, &self.out, self.size, (first, last)),
+            false => Ok(()),
         }
-        for (key, entry) in state.store_mut(self.store).between(first.max(0), last) {
-            let Some(key) = windowed(state, self.store, &key, self.size)? else { continue };
-            let new: A = state.read(self.store, &entry.value)?;
-            let change = Change { old: None, new: Some(&new), timestamp: entry.time };
-            self.out.send(state, &key, change)?;
-        }
-        Ok(())
     }
+}
+
+/// Returns the first and the last start of the tumbling or hopping windows that close when time
+/// advances from `before` to `now`. Ends are exclusive, so a window is closed once time reaches its
+/// end plus the grace period.
+fn closed_starts(before: i64, now: i64, size: i64, grace: i64) -> (i64, i64) {
+    let first = if before < 0 { 0 } else { before - grace - size + 1 };
+    (first, now - grace - size)
+}
+
+/// Emits the results of the windows in `store` whose start is in `first..=last`.
+fn emit_final<K: Data, A: Data>(
+    state: &mut State,
+    store: StoreId,
+    out: &Results<K, A>,
+    size: i64,
+    (first, last): (i64, i64),
+) -> OperatorResult {
+    for (key, entry) in state.store_mut(store).between(first.max(0), last) {
+        let Some(key) = windowed(state, store, &key, size)? else { continue };
+        let new: A = state.read(store, &entry.value)?;
+        out.send(state, &key, Change { old: None, new: Some(&new), timestamp: entry.time })?;
+    }
+    Ok(())
 }
 
 impl<K, V, A> fmt::Debug for WindowOperator<K, V, A> {

@@ -14,3 +14,5 @@ mod threads;
 mod tokio_runtime;
 mod topic_deletion;
 mod topologies;
+mod wall_clock_punctuation;
+mod watermarks;

@@ -7,6 +7,7 @@ use crate::application::topic_layout::{Layout, TaskId};
 use crate::store::AfterSave;
 use crate::task_state::OutputRecord;
 use crate::topology_graph::Topic;
+use crate::watermark::WatermarkRecord;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{
@@ -28,7 +29,7 @@ impl Transaction {
         Self { producer, is_open: false }
     }
 
-    fn begin(&mut self) -> Result<(), WorkerError> {
+    pub(super) fn begin(&mut self) -> Result<(), WorkerError> {
         if !std::mem::replace(&mut self.is_open, true) {
             self.producer.begin()?;
         }
@@ -45,7 +46,13 @@ impl Transaction {
             return Ok(());
         }
         self.begin()?;
-        for OutputRecord { sink, key, value, timestamp, headers } in written.drain(..) {
+        for OutputRecord { sink, key, value, timestamp, mut headers } in written.drain(..) {
+            // Headers are copied from the input, which must not be able to forge a watermark.
+            if layout.plan.idle_timeout_ms.is_some()
+                && WatermarkRecord::parse((key.as_ref(), value.as_ref()), &headers).is_some()
+            {
+                headers.clear();
+            }
             let topic: &TopicName = sink.map_or(&layout.dead_letters, |sink| &layout.sinks[sink.0]);
             let (topic, timestamp) = (topic.clone(), Some(timestamp));
             let record = ProducerRecord { topic, partition: None, timestamp, key, value, headers };
@@ -60,14 +67,16 @@ impl Worker {
     pub(super) async fn commit(&mut self) -> Result<(), WorkerError> {
         let settings = &self.process.settings;
         self.commit_at = self.process.env.clock.monotonic() + settings.commit_interval;
+        self.close_windows()?;
         self.emit().await?;
+        self.send_watermarks().await?;
         let positions = self.consumer.next_offsets();
         // The offset metadata tells other instances where to send queries for a task.
         let endpoint = self.process.endpoint.get().cloned();
+        let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
         let mut offsets = BTreeMap::new();
         for work in self.tasks.values() {
             if let Phase::Running(..) = work.phase {
-                let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
                 offsets.extend(work.inputs.progress(position, endpoint.is_some()));
             }
         }
@@ -77,6 +86,15 @@ impl Worker {
         });
         if offsets.is_empty() && !self.transaction.is_open && !is_changed {
             return Ok(());
+        }
+        let plan = &self.process.layout.plan;
+        if plan.idle_timeout_ms.is_some() || !plan.punctuations.is_empty() {
+            // These tasks write without new input. Only an offset commit fences an evicted member,
+            // and makes a task's next owner wait for the transaction.
+            for work in self.tasks.values().filter(|it| matches!(it.phase, Phase::Running(..))) {
+                let first = work.inputs.next_offsets(position).next();
+                offsets.extend(first.map(|(partition, next)| (partition.clone(), next)));
+            }
         }
         self.transaction.begin()?;
         let logged = self.log_changes().await?;
@@ -190,6 +208,9 @@ impl Worker {
             }
             if let Phase::Running(task, _) = &mut work.phase {
                 task.roll_back();
+            }
+            if let Some(watermark) = &mut work.watermark {
+                watermark.roll_back(self.process.env.clock.wall_ms());
             }
         }
         Ok(())

@@ -59,6 +59,15 @@ impl Input {
     pub(super) fn wait_until(&mut self, until: Offset) {
         self.until = until;
     }
+
+    /// The offset of the first unprocessed record. With an empty queue this is the consumer's
+    /// `position`, which also skips transaction markers.
+    fn next_offset(&self, position: Option<Offset>) -> Offset {
+        match self.queue.front() {
+            Some(first) => first.offset,
+            None => position.unwrap_or(self.next).max(self.next),
+        }
+    }
 }
 
 /// All input partitions of a task.
@@ -136,18 +145,22 @@ impl Inputs {
         (paused, resumed)
     }
 
-    /// Returns the offset to commit for each of the task's input partitions. For a partition with
-    /// no queued records this is the consumer's position, which also skips transaction markers.
+    /// Returns the offset of the first unprocessed record in each input partition.
+    pub(super) fn next_offsets(
+        &self,
+        position: impl Fn(&TopicPartition) -> Option<Offset>,
+    ) -> impl Iterator<Item = (&TopicPartition, Offset)> {
+        self.all.iter().map(move |it| (&it.partition, it.next_offset(position(&it.partition))))
+    }
+
+    /// Returns the offset to commit for each input partition that has advanced.
     pub(super) fn progress(
         &self,
         position: impl Fn(&TopicPartition) -> Option<Offset>,
         tells_all: bool,
     ) -> impl Iterator<Item = (TopicPartition, Offset)> {
         self.all.iter().filter_map(move |input| {
-            let next = match input.queue.front() {
-                Some(first) => first.offset,
-                None => position(&input.partition).unwrap_or(input.next).max(input.next),
-            };
+            let next = input.next_offset(position(&input.partition));
             let is_news = next > input.committed || tells_all && input.is_new;
             is_news.then(|| (input.partition.clone(), next))
         })

@@ -1,0 +1,216 @@
+//! A worker's watermarks: it detects idle input partitions, closes windows at each commit, and
+//! sends each task's watermark through its repartition topics (`docs/design/streams.md`).
+
+use super::{Phase, Worker, WorkerError};
+use crate::application::instance_state::Process;
+use crate::application::topic_layout::{Layout, TaskId};
+use crate::task::Task;
+use crate::task_state::Source;
+use crate::topology_graph::Topic;
+use crate::watermark::{UNKNOWN, UpstreamTask, WatermarkRecord, WatermarkTracker};
+use keld_client::{Admin, OffsetSpec, ProducerRecord};
+use keld_env::Monotonic;
+use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+/// How often a task repeats an unchanged watermark, for downstream tasks that have restarted.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a worker looks up the end offsets of its idle input partitions.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The watermark state of an active task.
+#[derive(Debug)]
+pub(super) struct TaskWatermark {
+    tracker: WatermarkTracker,
+    /// The watermark at the previous commit.
+    previous: i64,
+    repeat_at: Monotonic,
+}
+
+/// The end offsets of idle partitions, and the wall-clock time just before they were requested.
+type EndOffsets = (BTreeMap<TopicPartition, Offset>, i64);
+
+/// The state of a worker's periodic lookup of end offsets.
+///
+/// A partition counts as read to its end only when its leader confirms that. The consumer's lag
+/// stays zero while the leader is unreachable or an open transaction hides records.
+#[derive(Debug)]
+pub(super) enum EndOffsetLookup {
+    Due(Monotonic),
+    InFlight(oneshot::Receiver<EndOffsets>),
+}
+
+impl TaskWatermark {
+    /// Returns `None` unless the topology uses watermarks.
+    pub(super) fn new(process: &Process, task: TaskId) -> Option<Self> {
+        let (layout, clock) = (&process.layout, &process.env.clock);
+        let mut tracker = WatermarkTracker::new(layout.plan.idle_timeout_ms?);
+        for (topic, input) in layout.subtopologies[task.place].inputs(task.partition) {
+            if let Topic::External(_) = topic {
+                tracker.add_input(input.topic.clone(), clock.wall_ms());
+            }
+            for (subtopology, writer) in layout.subtopologies.iter().enumerate() {
+                if writer.part.repartitions_to(&topic, &layout.plan) {
+                    for partition in 0..writer.partitions {
+                        let upstream = UpstreamTask { subtopology, partition };
+                        tracker.add_upstream(input.topic.clone(), upstream);
+                    }
+                }
+            }
+        }
+        Some(Self { tracker, previous: UNKNOWN, repeat_at: clock.monotonic() })
+    }
+
+    /// Observes an input record. Returns `false` for a watermark record, which the task must not
+    /// process.
+    pub(super) fn observe(&mut self, task: &Task, source: &Source, wall_ms: i64) -> bool {
+        let Source { topic, timestamp, key, value, headers, .. } = source;
+        if let Some(record) = WatermarkRecord::parse((key.as_ref(), value.as_ref()), headers)
+            && self.tracker.is_repartition_topic(topic)
+        {
+            self.tracker.observe_upstream(topic, record);
+            return false;
+        }
+        if task.timestamp_error(*timestamp, wall_ms).is_none() {
+            self.tracker.observe_record(topic, *timestamp, wall_ms);
+        }
+        true
+    }
+
+    pub(super) fn roll_back(&mut self, wall_ms: i64) {
+        self.tracker.reset(wall_ms);
+        self.previous = UNKNOWN;
+    }
+}
+
+impl Worker {
+    /// Closes the windows that the tasks' watermarks have passed. Call before tables emit their
+    /// changes for a commit.
+    pub(super) fn close_windows(&mut self) -> Result<(), WorkerError> {
+        if self.process.layout.plan.idle_timeout_ms.is_none() {
+            return Ok(());
+        }
+        self.detect_idle_partitions();
+        for (id, work) in &mut self.tasks {
+            let (Phase::Running(task, _), Some(state)) = (&mut work.phase, &work.watermark) else {
+                continue;
+            };
+            // With `Updates::Last`, a table has yet to pass this commit's changes to the windows.
+            let watermark = match self.process.config().emits_on_commit {
+                true => state.previous,
+                false => state.tracker.watermark(),
+            };
+            let stores = &self.process.layout.subtopologies[id.place].part.stores;
+            task.close_windows(stores, watermark)?;
+        }
+        Ok(())
+    }
+
+    /// Writes each task's watermark to all partitions of its repartition topics. Call after the
+    /// transaction's last output record.
+    pub(super) async fn send_watermarks(&mut self) -> Result<(), WorkerError> {
+        let (layout, clock) = (&self.process.layout, &self.process.env.clock);
+        for (id, work) in &mut self.tasks {
+            let Some(state) = &mut work.watermark else { continue };
+            let (watermark, now) = (state.tracker.watermark(), clock.monotonic());
+            let previous = std::mem::replace(&mut state.previous, watermark);
+            if watermark == UNKNOWN || watermark == previous && now < state.repeat_at {
+                continue;
+            }
+            state.repeat_at = now + REPEAT_INTERVAL;
+            let sender = UpstreamTask { subtopology: id.place, partition: id.partition };
+            for target in downstream_partitions(layout, id.place) {
+                let record = ProducerRecord {
+                    topic: target.topic,
+                    partition: Some(target.partition),
+                    // Brokers reject timestamps far in the future.
+                    timestamp: Some(watermark.min(clock.wall_ms())),
+                    key: None,
+                    value: None,
+                    headers: vec![WatermarkRecord { sender, watermark }.to_header()],
+                };
+                self.transaction.begin()?;
+                self.transaction.producer.send(record).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the result of the last lookup of end offsets, or starts the next one when it is due.
+    fn detect_idle_partitions(&mut self) {
+        let now = self.process.env.clock.monotonic();
+        match &mut self.end_offset_lookup {
+            EndOffsetLookup::Due(at) if now < *at => {}
+            EndOffsetLookup::Due(_) => self.look_up_end_offsets(),
+            EndOffsetLookup::InFlight(response) => {
+                match response.try_recv() {
+                    Err(TryRecvError::Empty) => return,
+                    Err(TryRecvError::Closed) => {}
+                    Ok(ends) => self.apply_end_offsets(&ends),
+                }
+                self.end_offset_lookup = EndOffsetLookup::Due(now + LOOKUP_INTERVAL);
+            }
+        }
+    }
+
+    /// Requests the high watermarks of the idle partitions in the background, so that an
+    /// unreachable broker does not stall the other partitions.
+    fn look_up_end_offsets(&mut self) {
+        let wall_ms = self.process.env.clock.wall_ms();
+        let mut idle = BTreeMap::new();
+        for work in self.tasks.values() {
+            let Some(state) = &work.watermark else { continue };
+            let partitions = work.inputs.partitions();
+            let partitions = partitions.filter(|it| state.tracker.is_idle(&it.topic, wall_ms));
+            idle.extend(partitions.map(|it| (it.clone(), OffsetSpec::Latest)));
+        }
+        if idle.is_empty() {
+            return;
+        }
+        let (admin, (sender, response)) = (Admin::new(self.client.clone()), oneshot::channel());
+        let lookup = async move {
+            match admin.list_offsets(&idle, IsolationLevel::ReadUncommitted).await {
+                Ok(listed) => {
+                    let ends =
+                        listed.into_iter().filter_map(|(at, it)| Some((at, it.ok()?.offset)));
+                    // The worker may have stopped.
+                    drop(sender.send((ends.collect(), wall_ms)));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "windows stay open: cannot look up the end offsets");
+                }
+            }
+        };
+        self.process.env.spawn.spawn("streams end offsets", Box::pin(lookup));
+        self.end_offset_lookup = EndOffsetLookup::InFlight(response);
+    }
+
+    fn apply_end_offsets(&mut self, (ends, wall_ms): &EndOffsets) {
+        let positions = self.consumer.next_offsets();
+        for work in self.tasks.values_mut() {
+            let (Phase::Running(..), Some(state)) = (&work.phase, &mut work.watermark) else {
+                continue;
+            };
+            let position = |it: &TopicPartition| positions.get(it).map(|it| it.offset);
+            for (partition, next) in work.inputs.next_offsets(position) {
+                if ends.get(partition).is_some_and(|end| next >= *end) {
+                    state.tracker.observe_end(&partition.topic, *wall_ms);
+                }
+            }
+        }
+    }
+}
+
+/// All partitions of the repartition topics that the subtopology with index `writer` writes to.
+fn downstream_partitions(layout: &Layout, writer: usize) -> Vec<TopicPartition> {
+    let writer = &layout.subtopologies[writer].part;
+    let topics = layout.subtopologies.iter().flat_map(|reader| &reader.topics);
+    let topics = topics.filter(|(topic, ..)| writer.repartitions_to(topic, &layout.plan));
+    let partitions = topics.flat_map(|(_, name, count)| {
+        (0..*count).map(|index| TopicPartition::new(name.clone(), PartitionIndex::new(index)))
+    });
+    partitions.collect()
+}

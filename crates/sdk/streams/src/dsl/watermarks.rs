@@ -1,0 +1,97 @@
+//! Prepares a topology for watermarks: rejects the operators that need stream time, and adds a
+//! store for the watermark of each windowed aggregation.
+
+use crate::store::{Kind, StoreOptions};
+use crate::topology_graph::{NodeId, Plan, StorePlan, Subtopology, Topic, Types};
+use std::collections::BTreeSet;
+
+/// Does nothing unless the topology uses watermarks.
+pub(super) fn prepare(plan: &mut Plan) {
+    let Some(idle_timeout_ms) = plan.idle_timeout_ms else { return };
+    let problems = problems(plan, idle_timeout_ms);
+    plan.problems.extend(problems);
+    for index in 0..plan.fixed_windows.len() {
+        let windows = &plan.stores[plan.fixed_windows[index].store.0];
+        let store = StorePlan::new(
+            &format!("{}-watermark", windows.name),
+            StoreOptions::new(Kind::Keys { kept: None }),
+            Types::of::<String, i64>(),
+            windows.node,
+        );
+        plan.fixed_windows[index].watermark_store = Some(plan.store(store));
+    }
+}
+
+fn problems(plan: &Plan, idle_timeout_ms: i64) -> Vec<String> {
+    let mut problems = Vec::new();
+    if idle_timeout_ms <= 0 {
+        problems.push("the idle timeout of `use_watermarks` must be at least 1 ms".to_owned());
+    }
+    if plan.fixed_windows.is_empty() {
+        problems.push(
+            "`use_watermarks` has no effect without tumbling or hopping windows: remove it"
+                .to_owned(),
+        );
+    }
+    for (index, store) in plan.stores.iter().enumerate() {
+        let is_fixed = plan.fixed_windows.iter().any(|windows| windows.store.0 == index);
+        if !is_fixed && !matches!(store.shape.kind, Kind::Keys { .. }) {
+            problems.push(format!(
+                "`{}` does not support watermarks, only tumbling and hopping windows do: move it \
+                 to another application",
+                store.name
+            ));
+        }
+    }
+    // A window's result has a timestamp that the watermark has already passed.
+    let windows = || plan.fixed_windows.iter().map(|windows| &plan.stores[windows.store.0]);
+    for later in windows() {
+        let upstream = upstream_nodes(plan, later.node);
+        if let Some(earlier) = windows().find(|earlier| upstream.contains(&earlier.node)) {
+            problems.push(format!(
+                "watermarks do not pass from the windows of `{}` to those of `{}`: write the first \
+                 result to a topic, and read that topic",
+                earlier.name, later.name
+            ));
+        }
+    }
+    if has_cycle(plan) {
+        problems.push(
+            "watermarks cannot advance, because a repartition topic leads back to the subtopology \
+             that writes it: repartition both inputs of the merge or join"
+                .to_owned(),
+        );
+    }
+    problems
+}
+
+/// The operators whose records reach `node`, directly or through repartition topics.
+fn upstream_nodes(plan: &Plan, node: NodeId) -> BTreeSet<NodeId> {
+    let (mut found, mut pending) = (BTreeSet::new(), plan.nodes[node.0].inputs.clone());
+    while let Some(node) = pending.pop() {
+        if !found.insert(node) {
+            continue;
+        }
+        pending.extend(&plan.nodes[node.0].inputs);
+        if let Some(reader) = plan.readers.iter().find(|reader| reader.node == node)
+            && let Topic::Repartition(_) = reader.topic
+        {
+            let sinks = plan.sinks.iter().filter(|(topic, _)| *topic == reader.topic);
+            pending.extend(sinks.map(|(_, sink)| sink));
+        }
+    }
+    found
+}
+
+/// Whether subtopologies wait for each other's watermarks.
+fn has_cycle(plan: &Plan) -> bool {
+    let mut waiting = plan.parts();
+    let waits = |reader: &Subtopology, writers: &[Subtopology]| {
+        let is_written = |topic| writers.iter().any(|writer| writer.repartitions_to(topic, plan));
+        reader.topics.iter().any(is_written)
+    };
+    while let Some(ready) = waiting.iter().position(|reader| !waits(reader, &waiting)) {
+        waiting.swap_remove(ready);
+    }
+    !waiting.is_empty()
+}

@@ -1,0 +1,200 @@
+//! A task's watermark: the event time up to which all of its inputs have been read.
+//!
+//! The watermark is the minimum over the task's input partitions and over the upstream tasks that
+//! write its repartition topics. It is not persisted: after a restart or a rollback it is unknown
+//! until every input has reported again, and an unknown watermark closes no window.
+
+use bytes::Bytes;
+use keld_record::Header;
+use keld_types::TopicName;
+use std::collections::BTreeMap;
+
+/// The value of a watermark that is not known yet. It is below every valid timestamp.
+pub(crate) const UNKNOWN: i64 = -1;
+
+/// The name of the only header of a watermark record.
+const HEADER: &str = "__streams.watermark";
+
+/// A task that writes to a repartition topic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct UpstreamTask {
+    pub(crate) subtopology: usize,
+    pub(crate) partition: i32,
+}
+
+/// A record in a repartition topic that announces an upstream task's watermark.
+///
+/// Its key and value are null. Its one header has this big-endian value:
+///
+/// | bytes | field |
+/// |---|---|
+/// | 0 to 7 | the index of the sender's subtopology |
+/// | 8 to 11 | the sender's partition |
+/// | 12 to 19 | the watermark in Unix milliseconds |
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct WatermarkRecord {
+    pub(crate) sender: UpstreamTask,
+    pub(crate) watermark: i64,
+}
+
+impl WatermarkRecord {
+    pub(crate) fn to_header(self) -> Header {
+        let mut value = (self.sender.subtopology as u64).to_be_bytes().to_vec();
+        value.extend(self.sender.partition.to_be_bytes());
+        value.extend(self.watermark.to_be_bytes());
+        Header::new(HEADER, value)
+    }
+
+    /// Parses a record's key, value and headers. Returns `None` for a data record.
+    pub(crate) fn parse(
+        (key, value): (Option<&Bytes>, Option<&Bytes>),
+        headers: &[Header],
+    ) -> Option<Self> {
+        let (None, None, [header]) = (key, value, headers) else { return None };
+        let fields = header.value.as_deref().filter(|_| header.key == HEADER)?;
+        let (subtopology, fields) = fields.split_first_chunk()?;
+        let (partition, watermark) = fields.split_first_chunk()?;
+        let sender = UpstreamTask {
+            subtopology: usize::try_from(u64::from_be_bytes(*subtopology)).ok()?,
+            partition: i32::from_be_bytes(*partition),
+        };
+        Some(Self { sender, watermark: i64::from_be_bytes(watermark.try_into().ok()?) })
+    }
+}
+
+/// The task's partition of an input topic that is not a repartition topic.
+#[derive(Debug)]
+struct InputPartition {
+    watermark: i64,
+    /// The wall-clock time of the last record, or of the task's start, in Unix milliseconds.
+    active_ms: i64,
+}
+
+/// Computes one task's watermark from its inputs.
+#[derive(Debug)]
+pub(crate) struct WatermarkTracker {
+    idle_timeout_ms: i64,
+    partitions: BTreeMap<TopicName, InputPartition>,
+    /// The last watermark of each upstream task, by repartition topic.
+    upstream: BTreeMap<TopicName, BTreeMap<UpstreamTask, i64>>,
+}
+
+impl WatermarkTracker {
+    /// Creates a tracker without inputs.
+    pub(crate) fn new(idle_timeout_ms: i64) -> Self {
+        Self { idle_timeout_ms, partitions: BTreeMap::new(), upstream: BTreeMap::new() }
+    }
+
+    pub(crate) fn add_input(&mut self, topic: TopicName, wall_ms: i64) {
+        self.partitions.insert(topic, InputPartition { watermark: UNKNOWN, active_ms: wall_ms });
+    }
+
+    pub(crate) fn add_upstream(&mut self, topic: TopicName, task: UpstreamTask) {
+        self.upstream.entry(topic).or_default().insert(task, UNKNOWN);
+    }
+
+    /// Returns the task's watermark in Unix milliseconds, or [`UNKNOWN`].
+    pub(crate) fn watermark(&self) -> i64 {
+        let inputs = self.partitions.values().map(|partition| partition.watermark);
+        let upstream = self.upstream.values().flat_map(BTreeMap::values).copied();
+        inputs.chain(upstream).min().unwrap_or(UNKNOWN)
+    }
+
+    pub(crate) fn is_repartition_topic(&self, topic: &TopicName) -> bool {
+        self.upstream.contains_key(topic)
+    }
+
+    /// Observes a data record with a valid timestamp. In a repartition topic it has no effect,
+    /// because the records of several upstream tasks are interleaved there.
+    pub(crate) fn observe_record(&mut self, topic: &TopicName, timestamp: i64, wall_ms: i64) {
+        if let Some(partition) = self.partitions.get_mut(topic) {
+            partition.watermark = partition.watermark.max(timestamp);
+            partition.active_ms = wall_ms;
+        }
+    }
+
+    /// Observes a watermark record. A restarted upstream task can send a lower one than before.
+    pub(crate) fn observe_upstream(&mut self, topic: &TopicName, record: WatermarkRecord) {
+        let tasks = self.upstream.get_mut(topic);
+        if let Some(watermark) = tasks.and_then(|tasks| tasks.get_mut(&record.sender)) {
+            *watermark = record.watermark.max(*watermark);
+        }
+    }
+
+    /// Whether the task's partition of `topic` has had no record for the idle timeout.
+    pub(crate) fn is_idle(&self, topic: &TopicName, wall_ms: i64) -> bool {
+        let partition = self.partitions.get(topic);
+        partition.is_some_and(|it| wall_ms.saturating_sub(it.active_ms) >= self.idle_timeout_ms)
+    }
+
+    /// Observes that the task has processed every record that its partition of `topic` held at the
+    /// time `wall_ms`. If the partition was idle then, its watermark follows the wall clock.
+    pub(crate) fn observe_end(&mut self, topic: &TopicName, wall_ms: i64) {
+        if self.is_idle(topic, wall_ms)
+            && let Some(partition) = self.partitions.get_mut(topic)
+        {
+            let by_clock = wall_ms.saturating_sub(self.idle_timeout_ms);
+            partition.watermark = partition.watermark.max(by_clock);
+        }
+    }
+
+    /// Forgets all observations, because the task will read its uncommitted records again.
+    pub(crate) fn reset(&mut self, wall_ms: i64) {
+        for partition in self.partitions.values_mut() {
+            *partition = InputPartition { watermark: UNKNOWN, active_ms: wall_ms };
+        }
+        self.upstream.values_mut().flat_map(BTreeMap::values_mut).for_each(|it| *it = UNKNOWN);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn from(partition: i32, watermark: i64) -> WatermarkRecord {
+        WatermarkRecord { sender: UpstreamTask { subtopology: 1, partition }, watermark }
+    }
+
+    #[test]
+    fn the_slowest_upstream_task_sets_the_watermark() {
+        let (topic, mut tracker) = (TopicName::new("shuffle"), WatermarkTracker::new(10));
+        (0..2).for_each(|partition| tracker.add_upstream(topic.clone(), from(partition, 0).sender));
+        tracker.observe_upstream(&topic, from(0, 900));
+        tracker.observe_record(&topic, 900, 0);
+        tracker.observe_end(&topic, 5000);
+        assert_eq!(tracker.watermark(), UNKNOWN);
+        tracker.observe_upstream(&topic, from(1, 40));
+        tracker.observe_upstream(&topic, from(1, 7));
+        assert_eq!(tracker.watermark(), 40);
+        tracker.reset(0);
+        tracker.observe_upstream(&topic, from(1, 50));
+        assert_eq!(tracker.watermark(), UNKNOWN);
+    }
+
+    #[test]
+    fn only_an_idle_partition_that_is_read_to_its_end_follows_the_clock() {
+        let (topic, mut tracker) = (TopicName::new("orders"), WatermarkTracker::new(10));
+        tracker.add_input(topic.clone(), 1000);
+        tracker.observe_record(&topic, 5, 1005);
+        tracker.observe_end(&topic, 1014);
+        assert_eq!(tracker.watermark(), 5);
+        tracker.observe_end(&topic, 1015);
+        assert_eq!(tracker.watermark(), 1005);
+        // An end offset from before a rollback does not show that the partition is idle now.
+        tracker.reset(1030);
+        tracker.observe_end(&topic, 1029);
+        assert_eq!(tracker.watermark(), UNKNOWN);
+    }
+
+    #[test]
+    fn a_watermark_record_has_no_key_no_value_and_one_complete_header() {
+        let (record, data) = (from(3, 1_700_000_000_000), Bytes::from("x"));
+        let header = record.to_header();
+        let parse = |key, headers: &[Header]| WatermarkRecord::parse((key, None), headers);
+        assert_eq!(parse(None, std::slice::from_ref(&header)), Some(record));
+        assert_eq!(parse(Some(&data), std::slice::from_ref(&header)), None);
+        assert_eq!(parse(None, &[header.clone(), header]), None);
+        assert_eq!(parse(None, &[Header::new(HEADER, vec![0; 19])]), None);
+        assert_eq!(parse(None, &[Header::new("other", vec![0; 20])]), None);
+    }
+}
