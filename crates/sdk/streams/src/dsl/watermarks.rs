@@ -49,8 +49,8 @@ fn problems(plan: &Plan, idle_timeout_ms: i64) -> Vec<String> {
         let upstream = upstream_nodes(plan, later.node);
         if let Some(earlier) = windows().find(|earlier| upstream.contains(&earlier.node)) {
             problems.push(format!(
-                "watermarks do not pass from the windows of `{}` to those of `{}`: write the first \
-                 result to a topic, and read that topic",
+                "watermarks do not pass from the windows of `{}` to those of `{}`: move the second \
+                 aggregation to another application",
                 earlier.name, later.name
             ));
         }

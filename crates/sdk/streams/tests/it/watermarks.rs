@@ -126,14 +126,24 @@ fn a_partition_that_runs_ahead_makes_records_late_only_without_watermarks() {
         application.stop().expect("it stops");
     }
 
+    let restart_with_watermarks = |topic| {
+        let topology = Topology::new();
+        count_visits(&topology, topic, minutes, &Arc::default());
+        topology.use_watermarks(NEVER_IDLE);
+        fixture.application(topic, topology, Updates::Each)
+    };
     // A closed window stays closed after a restart, before any watermark has arrived.
     fixture.produce("marked", vec![(0, start, "a".into())]);
-    let topology = Topology::new();
-    count_visits(&topology, "marked", minutes, &Arc::default());
-    topology.use_watermarks(NEVER_IDLE);
-    let application = fixture.application("marked", topology, Updates::Each);
+    let application = restart_with_watermarks("marked");
     await_read(&application, 2);
     assert_eq!(application.counts().late, 1);
+    application.stop().expect("it stops");
+
+    // An application that turns watermarks on does not emit its closed windows again.
+    fixture.produce("plain", (0..2).map(|at| (at, start + 10 * MINUTE_MS, "a".into())).collect());
+    let application = restart_with_watermarks("plain");
+    let line = |at| format!("a {} Some({})", start + at * MINUTE_MS, if at < 9 { 1 } else { 2 });
+    assert_eq!(fixture.read("plain-counts", 10), (0..10).map(line).collect::<Vec<_>>());
     application.stop().expect("it stops");
 }
 
