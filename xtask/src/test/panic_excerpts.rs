@@ -10,6 +10,9 @@ const LINES_MAX: usize = 64;
 /// The characters kept per line. An assertion can print a whole data structure.
 const LINE_CHARS_MAX: usize = 500;
 
+/// The starts of the lines that follow a panic message. An empty line can be a part of it.
+const MESSAGE_ENDS: [&str; 4] = ["stack backtrace:", "note: run with", "---- ", "failures:"];
+
 /// The first lines of each panic in the output of `cargo test`.
 #[derive(Default)]
 pub(super) struct PanicExcerpts {
@@ -23,10 +26,10 @@ impl PanicExcerpts {
     pub(super) fn read(&mut self, line: &str) {
         if line.starts_with("thread '") && line.contains(" panicked at ") {
             self.remaining = LINES_PER_PANIC_MAX;
-        } else if line.is_empty() || line == "stack backtrace:" {
+        } else if MESSAGE_ENDS.iter().any(|end| line.starts_with(end)) {
             self.remaining = 0;
         }
-        if self.remaining > 0 && self.lines.len() < LINES_MAX {
+        if self.remaining > 0 && !line.is_empty() && self.lines.len() < LINES_MAX {
             self.remaining -= 1;
             self.lines.push(line.chars().take(LINE_CHARS_MAX).collect());
         }
@@ -48,7 +51,7 @@ mod tests {
     #[test]
     fn the_location_and_message_are_kept_without_other_output() {
         let output = format!(
-            "---- a::b stdout ----\nnode 1 started\n\n{LOCATION}\nassertion failed\n  left: 1\n\
+            "---- a::b stdout ----\nnode 1 started\n\n{LOCATION}\nassertion failed\n\n  left: 1\n\
              stack backtrace:\n   0: main\n\nfailures:\n"
         );
         assert_eq!(excerpts(&output), [LOCATION, "assertion failed", "  left: 1"]);

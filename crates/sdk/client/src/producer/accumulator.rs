@@ -3,6 +3,8 @@
 //! It does no I/O. The sender task takes batches and reports their outcomes. Invariants per
 //! partition:
 //! - Batches are sent in ID order, with consecutive sequence numbers when idempotent.
+//! - Only one batch is in flight until the broker has acknowledged one under the producer's ID
+//!   (`is_known_to_broker`).
 //! - While a failed batch awaits its retry, no later batch is sent, and the retry waits for all
 //!   in-flight batches to return (`is_holding`).
 //! - A batch keeps its sequence number as long as it may have been written. Sequence numbers shift
@@ -49,6 +51,10 @@ struct Queue {
     /// restarts at sequence 0. Other partitions keep the old ID, because brokers track sequences
     /// per partition.
     is_identity_lost: bool,
+    /// Whether the broker has acknowledged a batch with `identity`. Until then Kafka accepts any
+    /// sequence number, so if it rejected the first batch, for example because a new partition had
+    /// no leader yet, it would append the second and reject the first one's retry for good.
+    is_known_to_broker: bool,
     next_sequence: i32,
     /// The base sequence and record count of permanently failed batches, which leave sequence gaps.
     gaps: Vec<(i32, i32)>,
@@ -355,6 +361,7 @@ impl Accumulator {
             }
             queue.is_identity_lost = false;
             queue.identity = None;
+            queue.is_known_to_broker = false;
             queue.next_sequence = 0;
             queue.gaps.clear();
             let (unknown, others): (VecDeque<Batch>, VecDeque<Batch>) =
@@ -418,7 +425,8 @@ impl Accumulator {
             return Vec::new();
         }
         let (linger, flush_until) = (self.linger, self.flush_until);
-        let in_flight_max = self.in_flight_max;
+        // In a transaction, the broker checks the order of the first batches itself.
+        let needs_first_ack = self.idempotence && self.transaction.is_none();
         let mut ready: Vec<TopicPartition> = Vec::new();
         for (partition, queue) in &mut self.queues {
             if queue.is_identity_lost {
@@ -427,6 +435,8 @@ impl Accumulator {
             if queue.in_flight.is_empty() {
                 queue.resume();
             }
+            let awaits_first_ack = needs_first_ack && !queue.is_known_to_broker;
+            let in_flight_max = if awaits_first_ack { 1 } else { self.in_flight_max };
             if queue.is_holding || queue.in_flight.len() >= in_flight_max {
                 continue;
             }
@@ -511,6 +521,7 @@ impl Accumulator {
         batch.may_be_written |= outcome.may_be_written();
         let (error, record_errors) = match outcome {
             Outcome::Written { base_offset, log_append_time } => {
+                queue.is_known_to_broker = true;
                 self.incomplete.remove(batch.core.id);
                 batch.succeed(partition, base_offset, log_append_time);
                 return MetadataAction::Nothing;

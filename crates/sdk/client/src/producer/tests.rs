@@ -106,19 +106,46 @@ fn later_batches_do_not_overtake_a_batch_awaiting_retry() {
     assert_eq!(accumulator.take(&tp(0)).map(|batch| batch.attempts()), Some(2));
 }
 
-/// Checks that a batch keeps its sequence number if it reaches the broker before a batch that was
-/// sent earlier. This can happen if the two requests use different connections.
-#[test]
-fn a_batch_that_overtook_another_keeps_its_sequence() {
-    let config = ProducerConfig { idempotence: true, ..config() };
-    let mut accumulator = Accumulator::new(&config);
-    let ms = Duration::from_millis;
-    for _ in 0..20 {
+/// An idempotent accumulator with a producer ID and several batches that are ready to send.
+fn idempotent_with_batches() -> Accumulator {
+    let mut accumulator = Accumulator::new(&ProducerConfig { idempotence: true, ..config() });
+    for _ in 0..40 {
         append(&mut accumulator, 0);
     }
     accumulator.flush();
     let (id, epoch) = (ProducerId::new(1), ProducerEpoch::new(0));
     accumulator.set_identity(ProducerIdentity { id, epoch });
+    accumulator
+}
+
+#[test]
+fn only_one_batch_is_in_flight_until_the_broker_has_acknowledged_one() {
+    let (mut accumulator, now) = (idempotent_with_batches(), Duration::from_millis(1));
+    let error = ApiError { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, message: None };
+    let refused = Outcome::Refused { error, record_errors: BTreeMap::new() };
+    let written = Outcome::Written { base_offset: Offset::ZERO, log_append_time: None };
+    for outcome in [refused, written] {
+        assert_eq!(accumulator.ready(now), [tp(0)]);
+        let first = accumulator.take(&tp(0)).expect("ready");
+        assert_eq!(first.sequence, Some(0));
+        assert_eq!(accumulator.ready(now), [], "the second batch could overtake the first");
+        accumulator.finish(&tp(0), first, outcome, now);
+    }
+    for _ in 0..2 {
+        assert_eq!(accumulator.ready(now), [tp(0)]);
+        accumulator.take(&tp(0)).expect("ready");
+    }
+}
+
+/// Checks that a batch keeps its sequence number if it reaches the broker before a batch that was
+/// sent earlier. This can happen if the two requests use different connections.
+#[test]
+fn a_batch_that_overtook_another_keeps_its_sequence() {
+    let mut accumulator = idempotent_with_batches();
+    let ms = Duration::from_millis;
+    let written = Outcome::Written { base_offset: Offset::ZERO, log_append_time: None };
+    let acknowledged = accumulator.take(&tp(0)).expect("ready");
+    accumulator.finish(&tp(0), acknowledged, written.clone(), ms(1));
     let mut take = || {
         assert_eq!(accumulator.ready(ms(1)), [tp(0)]);
         accumulator.take(&tp(0)).expect("ready")
@@ -128,7 +155,6 @@ fn a_batch_that_overtook_another_keeps_its_sequence() {
     let error = ApiError { code: ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, message: None };
     let refused = Outcome::Refused { error, record_errors: BTreeMap::new() };
     accumulator.finish(&tp(0), second, refused, ms(1));
-    let written = Outcome::Written { base_offset: Offset::ZERO, log_append_time: None };
     accumulator.finish(&tp(0), first, written, ms(1));
     assert!(!accumulator.needs_identity());
     assert_eq!(accumulator.ready(ms(1)), [tp(0)]);
