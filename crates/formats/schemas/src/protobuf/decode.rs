@@ -15,6 +15,7 @@ use super::{Definition, FieldType, Label, Message, ProtobufSchema, SCALARS, json
 use crate::SchemaError;
 use crate::json::{DEPTH_MAX, Json, Object};
 use keld_types::base64;
+use prost_reflect::MessageDescriptor;
 
 impl ProtobufSchema {
     /// Decodes Protobuf `bytes` to JSON, using the field names of the `.proto` file. `indexes` are
@@ -30,7 +31,13 @@ impl ProtobufSchema {
     /// Confluent's REST Proxy does. `indexes` are the Confluent message indexes that select the
     /// message type.
     pub fn read_standard(&self, indexes: &[usize], bytes: &[u8]) -> Result<Json, SchemaError> {
-        json_mapping::decode(self.message_descriptor(&self.name_of(indexes)?)?, bytes)
+        json_mapping::decode(self.descriptor_of(indexes)?, bytes)
+    }
+
+    /// Returns the descriptor of the message type that the Confluent message indexes `indexes`
+    /// select.
+    pub fn descriptor_of(&self, indexes: &[usize]) -> Result<MessageDescriptor, SchemaError> {
+        self.message_descriptor(&self.name_of(indexes)?)
     }
 
     /// Returns the full name of the Protobuf message type that the Confluent message indexes
