@@ -107,6 +107,7 @@ pub struct Consumer {
     /// The earliest time at which the consumer may refresh its metadata again to resolve an unknown
     /// topic ID in its assignment.
     resolve_not_before: Monotonic,
+    fails_on_data_loss: bool,
 }
 
 impl Consumer {
@@ -155,7 +156,15 @@ impl Consumer {
             matched: BTreeSet::new(),
             retry_at: None,
             resolve_not_before: Monotonic::ZERO,
+            fails_on_data_loss: false,
         })
+    }
+
+    /// Makes [`poll`](Self::poll) fail with `OFFSET_OUT_OF_RANGE` if the records at a partition's
+    /// position have been deleted. `auto.offset.reset` then applies only to partitions without a
+    /// committed offset.
+    pub fn fail_on_data_loss(&mut self) {
+        self.fails_on_data_loss = true;
     }
 
     /// Subscribes to `topics`, replacing the previous subscription at the next poll. Requires a

@@ -250,7 +250,7 @@ impl Consumer {
     ) -> Result<(), ClientError> {
         match data.error_code {
             ErrorCode::NONE => {}
-            ErrorCode::OFFSET_OUT_OF_RANGE => {
+            ErrorCode::OFFSET_OUT_OF_RANGE if !self.fails_on_data_loss => {
                 tracing::warn!(%partition, "fetch offset is out of range; applying auto.offset.reset");
                 return self.reset(&partition);
             }
