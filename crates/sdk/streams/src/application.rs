@@ -221,6 +221,11 @@ impl Application {
         self.router.process.counts()
     }
 
+    /// Returns the approximate memory use of this process's state stores, in bytes.
+    pub fn state_bytes(&self) -> usize {
+        self.router.process.state_bytes()
+    }
+
     /// Returns the address of the HTTP query server, if [`Settings::serve_at`] is set.
     pub fn address(&self) -> Option<String> {
         self.router.process.endpoint.get().cloned()

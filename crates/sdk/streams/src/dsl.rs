@@ -3,6 +3,7 @@
 //! Each call adds an operator and returns its output. Operators that have a state store or an
 //! internal topic take a name, which identifies their state across topology changes.
 
+mod batches;
 mod describe;
 mod foreign_key_join;
 mod global_tables;
@@ -15,6 +16,7 @@ mod table;
 mod watermarks;
 mod windowed;
 
+pub use batches::{BatchError, BatchInput, BatchOutput};
 pub use global_tables::GlobalTable;
 pub use grouped_stream::{Cogrouped, CogroupedSessions, CogroupedWindows, Grouped};
 pub use process::{Context, ProcessError, Processor};

@@ -48,8 +48,9 @@ pub use application::{
     SettingsBuilder, UnreadableState, Updates,
 };
 pub use dsl::{
-    Cogrouped, CogroupedSessions, CogroupedWindows, Context, GlobalTable, Grouped, GroupedSessions,
-    GroupedTable, GroupedWindows, ProcessError, Processor, Stream, Table, Topology, TopologyError,
+    BatchError, BatchInput, BatchOutput, Cogrouped, CogroupedSessions, CogroupedWindows, Context,
+    GlobalTable, Grouped, GroupedSessions, GroupedTable, GroupedWindows, ProcessError, Processor,
+    Stream, Table, Topology, TopologyError,
 };
 pub use record_forwarding::Record;
 pub use serdes::{BadData, Data, Field, Json, Registered};

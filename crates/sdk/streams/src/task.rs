@@ -120,6 +120,12 @@ impl Task {
         Ok(())
     }
 
+    /// Passes the buffered records of all batch operators to their functions. Call before every
+    /// commit, because the records' offsets already count as processed.
+    pub(crate) fn flush_batches(&mut self) -> Result<(), StateError> {
+        flush_batches(&self.plan, &mut self.state)
+    }
+
     /// Loads the persisted watermarks of the windowed aggregations. Call once, after the restore
     /// and before the first record.
     pub(crate) fn load_watermarks(&mut self) -> Result<(), StateError> {
@@ -173,6 +179,7 @@ impl Task {
                 let done = emit(state, changed);
                 settle(state, done)?;
             }
+            flush_batches(plan, state)?;
         }
         Ok(())
     }
@@ -208,6 +215,7 @@ impl Task {
     /// Returns the stream task to its state at the last commit.
     pub(crate) fn roll_back(&mut self) {
         self.state.written.clear();
+        self.state.batches.clear();
         self.state.stores.iter_mut().for_each(Store::roll_back);
         let Position { stream_time, due } = self.committed.clone();
         (self.state.stream_time, self.due) = (stream_time, due);
@@ -225,6 +233,15 @@ impl Task {
     pub(crate) fn bytes(&self) -> usize {
         self.state.stores.iter().map(Store::bytes).sum()
     }
+}
+
+/// Operators are flushed in topology order, so one call also empties the buffers that it fills.
+fn flush_batches(plan: &Plan, state: &mut State) -> Result<(), StateError> {
+    for flush in &plan.batch_operators {
+        let done = flush(state);
+        settle(state, done)?;
+    }
+    Ok(())
 }
 
 fn settle(state: &mut State, done: Result<(), Failure>) -> Result<(), StateError> {

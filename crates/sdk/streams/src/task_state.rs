@@ -7,6 +7,8 @@ use crate::store::{DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
 use keld_record::Header;
 use keld_types::TopicName;
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The index of a state store in the topology's list of stores.
@@ -145,6 +147,8 @@ pub(crate) struct State {
     /// callback (punctuation) runs.
     pub(crate) source: Option<Source>,
     pub(crate) written: Vec<OutputRecord>,
+    /// The records that wait in each batch operator, by its index in the topology.
+    pub(crate) batches: BTreeMap<usize, Box<dyn Any + Send + Sync>>,
     /// The largest record timestamp seen so far.
     pub(crate) stream_time: i64,
     /// The wall-clock time in Unix milliseconds.
@@ -175,6 +179,7 @@ impl State {
             config,
             source: None,
             written: Vec::new(),
+            batches: BTreeMap::new(),
             stream_time: -1,
             wall_ms: 0,
             counts: Counts::default(),

@@ -174,6 +174,7 @@ impl TestDriver {
     fn deliver(&mut self) {
         let mut waiting: VecDeque<(Topic, Source)> = VecDeque::new();
         loop {
+            self.task.flush_batches().unwrap_or_else(|error| unreadable(&error));
             self.task.commit();
             for written in std::mem::take(self.task.written()) {
                 let topic = written.sink.map(|sink| self.plan.sinks[sink.0].0.clone());

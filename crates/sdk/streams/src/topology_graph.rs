@@ -181,6 +181,9 @@ pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> OperatorResult + Send + S
 /// from the first time to the second, in Unix milliseconds.
 pub(crate) type CloseWindows = dyn Fn(&mut State, i64, i64) -> OperatorResult + Send + Sync;
 
+/// A callback that processes the records that wait in a batch operator.
+pub(crate) type FlushBatch = dyn Fn(&mut State) -> OperatorResult + Send + Sync;
+
 /// An aggregation in tumbling or hopping windows, which a watermark can close.
 pub(crate) struct FixedWindowPlan {
     pub(crate) store: StoreId,
@@ -199,6 +202,7 @@ pub(crate) struct Plan {
     pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) punctuations: Vec<Punctuation>,
     pub(crate) fixed_windows: Vec<FixedWindowPlan>,
+    pub(crate) batch_operators: Vec<Arc<FlushBatch>>,
     /// The idle timeout of input partitions in milliseconds, if the topology uses watermarks.
     pub(crate) idle_timeout_ms: Option<i64>,
     /// The time to live of the keys in each state store that has one, in milliseconds, by store

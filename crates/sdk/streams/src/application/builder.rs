@@ -143,6 +143,13 @@ impl SettingsBuilder {
         self
     }
 
+    /// Whether the application stops if retention deletes input records before it has read them.
+    /// Default: `false`.
+    pub fn fail_on_data_loss(mut self, fail: bool) -> Self {
+        self.settings.fail_on_data_loss = fail;
+        self
+    }
+
     /// Validates the settings.
     pub fn build(self) -> Result<Settings, InvalidSettings> {
         let mut settings = self.settings;

@@ -77,6 +77,9 @@ pub struct Settings {
     /// goes to the dead-letter topic, because it would close all windows up to its timestamp.
     /// Default: 24 hours.
     pub ahead_max: Duration,
+    /// Whether the application stops if retention deletes input records before it has read them.
+    /// Default: `false`, which logs a warning and continues with the oldest remaining record.
+    pub fail_on_data_loss: bool,
 }
 
 impl Settings {
@@ -105,6 +108,7 @@ impl Settings {
             dead_letters: None,
             keep_late: false,
             ahead_max: Duration::from_secs(24 * 60 * 60),
+            fail_on_data_loss: false,
         }
     }
 }

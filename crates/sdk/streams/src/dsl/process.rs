@@ -60,6 +60,10 @@ pub trait Processor: Send + Sync + Sized + 'static {
     /// The value type of output records.
     type OutValue: 'static;
 
+    /// Whether the state store is kept in key order, which makes [`Context::with_prefix`] fast and
+    /// other accesses slightly slower.
+    const IS_SORTED: bool = false;
+
     /// Processes one record. An error sends the record to the dead-letter topic, but does not undo
     /// earlier state changes or forwarded records.
     fn process(
@@ -156,7 +160,13 @@ impl<P: Processor> Context<'_, P> {
 
     /// Returns all entries of the processor's state store, ordered by the serialized key.
     pub fn all(&self) -> Result<StateEntries<P>, ProcessError> {
-        let all = self.state.range(self.store, &[], KEYS_END)?.into_iter();
+        self.with_prefix(&[])
+    }
+
+    /// Returns the entries whose serialized key starts with `prefix`, ordered by that key. Unless
+    /// the processor sets [`IS_SORTED`](Processor::IS_SORTED), this visits every key.
+    pub fn with_prefix(&self, prefix: &[u8]) -> Result<StateEntries<P>, ProcessError> {
+        let all = self.state.range(self.store, prefix, &[prefix, KEYS_END].concat())?.into_iter();
         let read = |(key, entry): (Raw, Entry)| {
             Ok((self.state.read(self.store, &key)?, self.state.read(self.store, &entry.value)?))
         };
@@ -191,6 +201,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     ) -> Stream<'t, P::OutKey, P::OutValue> {
         let (next, out) = self.next::<P::OutKey, P::OutValue>(&format!("process {name}"));
         let shape = StoreOptions::new(Kind::Keys { kept: None });
+        let shape = if P::IS_SORTED { shape.sorted() } else { shape };
         let store = self.topology.store::<P::StateKey, P::StateValue>(name, shape, next.node);
         let (processor, outlet) = (Arc::new(processor), Arc::clone(&out));
         if let Some(every) = processor.every() {

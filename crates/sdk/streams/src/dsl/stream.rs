@@ -64,7 +64,10 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         (next, outlet)
     }
 
-    fn rekeyed<K2: 'static, V2: 'static>(&self, name: &str) -> StreamWithDownstream<'t, K2, V2> {
+    pub(super) fn rekeyed<K2: 'static, V2: 'static>(
+        &self,
+        name: &str,
+    ) -> StreamWithDownstream<'t, K2, V2> {
         let (mut next, outlet) = self.next(name);
         next.is_rekeyed = true;
         (next, outlet)

@@ -67,6 +67,9 @@ impl Worker {
     pub(super) async fn commit(&mut self) -> Result<(), WorkerError> {
         let settings = &self.process.settings;
         self.commit_at = self.process.env.clock.monotonic() + settings.commit_interval;
+        for task in self.tasks.values_mut().filter_map(super::ActiveTask::task) {
+            task.flush_batches()?;
+        }
         self.close_windows()?;
         self.emit().await?;
         self.send_watermarks().await?;
@@ -134,6 +137,7 @@ impl Worker {
     async fn emit(&mut self) -> Result<(), WorkerError> {
         for work in self.tasks.values_mut() {
             let Phase::Running(task, _) = &mut work.phase else { continue };
+            task.flush_batches()?;
             task.emit()?;
             self.transaction.send(&self.process.layout, task.written()).await?;
         }
@@ -251,11 +255,9 @@ impl Worker {
             (self.process.env.clock.monotonic(), self.process.bytes_per_thread());
         let state_bytes = bytes(self);
         let is_full = state_bytes > bytes_max;
-        if self.process.endpoint.get().is_some() {
-            let partitions = self.consumer.assignment().into_iter();
-            let lags = partitions.filter_map(|it| Some((it.clone(), self.consumer.lag(&it)?)));
-            self.process.report(self.thread, ThreadMetrics { lags: lags.collect(), state_bytes });
-        }
+        let partitions = self.consumer.assignment().into_iter();
+        let lags = partitions.filter_map(|it| Some((it.clone(), self.consumer.lag(&it)?)));
+        self.process.report(self.thread, ThreadMetrics { lags: lags.collect(), state_bytes });
         if self.process.state_db.is_none() || !is_full && now < self.save_at {
             return Ok(());
         }

@@ -58,6 +58,9 @@ pub(super) fn take(
         ..ConsumerConfig::default()
     };
     let mut consumer = Consumer::new(client, config)?;
+    if settings.fail_on_data_loss {
+        consumer.fail_on_data_loss();
+    }
     if settings.protocol == GroupProtocol::Classic {
         let topics = layout.subtopologies.iter().flat_map(|place| &place.topics);
         consumer.subscribe(topics.map(|(_, name, _)| name.clone()))?;
