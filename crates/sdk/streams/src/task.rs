@@ -113,6 +113,8 @@ impl Task {
                 // Missed intervals are skipped: the punctuation runs only once.
                 *due = Some(at + ((now - at) / interval + 1) * interval);
                 state.source = None;
+                // The callback must see the records that have advanced stream time to `now`.
+                flush_batches(plan, state)?;
                 let done = run(state, now);
                 settle(state, done)?;
             }

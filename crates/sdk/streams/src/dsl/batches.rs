@@ -1,7 +1,8 @@
 //! A stateless operator that passes many records to one call, for vectorized functions.
 //!
-//! Records wait until the batch is full or the task commits. Output is visible only after a commit,
-//! so batching adds no latency. A rollback discards the waiting records.
+//! Records wait until the batch is full, a punctuation is due or the task commits. Output is
+//! visible only after a commit, so batching adds no latency. A rollback discards the waiting
+//! records.
 
 use super::stream::Stream;
 use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};

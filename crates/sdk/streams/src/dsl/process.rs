@@ -166,7 +166,13 @@ impl<P: Processor> Context<'_, P> {
     /// Returns the entries whose serialized key starts with `prefix`, ordered by that key. Unless
     /// the processor sets [`IS_SORTED`](Processor::IS_SORTED), this visits every key.
     pub fn with_prefix(&self, prefix: &[u8]) -> Result<StateEntries<P>, ProcessError> {
-        let all = self.state.range(self.store, prefix, &[prefix, KEYS_END].concat())?.into_iter();
+        // The first key after those with the prefix. The range includes it.
+        let end = match prefix.iter().rposition(|byte| *byte != u8::MAX) {
+            Some(last) => [&prefix[..last], &[prefix[last] + 1]].concat(),
+            None => [prefix, KEYS_END].concat(),
+        };
+        let all = self.state.range(self.store, prefix, &end)?.into_iter();
+        let all = all.filter(|(key, _)| key.starts_with(prefix));
         let read = |(key, entry): (Raw, Entry)| {
             Ok((self.state.read(self.store, &key)?, self.state.read(self.store, &entry.value)?))
         };

@@ -1,7 +1,10 @@
 //! Integration tests of the public API, against Kafka Streams and on real nodes.
 
+mod batches;
 mod crash_recovery;
+mod data_loss;
 mod kafka_streams_parity;
+mod prefix_scans;
 mod real_broker_parity;
 mod restoring;
 mod schemas;
