@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer number. A crate may depend only on crates with a lower number.
-const LAYERS: [(&str, u8); 41] = [
+const LAYERS: [(&str, u8); 44] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -58,6 +58,8 @@ const LAYERS: [(&str, u8); 41] = [
     ("keld-registry", 5),
     ("keld-connect", 5),
     ("keld-streams", 5),
+    ("keld-sql-engine", 5),
+    ("keld-sql-views", 6),
     ("keld-ops", 6),
     ("keld-terminal", 7),
     ("keld-rest-proxy", 7),
@@ -65,6 +67,7 @@ const LAYERS: [(&str, u8); 41] = [
     ("keld-cli", 9),
     ("keld-console", 8),
     ("keld", 10),
+    ("keld-sql", 10),
     ("keld-testkit", 11),
 ];
 
