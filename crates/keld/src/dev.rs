@@ -13,7 +13,9 @@ use crate::command_output::print_status;
 use crate::embedded_node::{LocalNode, data_directory};
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
 use crate::node_services::{self, Roles};
-use crate::{logging, start};
+use crate::{logging, sql_server, start};
+
+const DEFAULT_PORT: u16 = 9092;
 
 /// The broker options that `keld dev --tiered-storage` sets to make segments upload quickly. With
 /// the production defaults, a small topic would take an hour to reach the object store.
@@ -33,7 +35,7 @@ const TIERING_OPTIONS: [(&str, &str); 3] = [
 )]
 struct Arguments {
     /// The client port of the first node; 0 picks free ports.
-    #[arg(long, default_value_t = 9092)]
+    #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
     /// Number of nodes. Each is a process with both roles, on the next port.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
@@ -44,6 +46,12 @@ struct Arguments {
     /// Use this directory as the object store for topics with remote.storage.enable=true.
     #[arg(long, value_name = "DIRECTORY")]
     tiered_storage: Option<PathBuf>,
+    /// The port for PostgreSQL clients; 0 picks a free one [default: 5433, or 0 with --port].
+    #[arg(long, value_name = "PORT")]
+    sql_port: Option<u16>,
+    /// Do not start keld-sql, which runs views and accepts PostgreSQL clients.
+    #[arg(long, conflicts_with = "sql_port")]
+    no_sql: bool,
     /// Set a server.properties option (repeatable).
     #[arg(long = "override", value_name = "NAME=VALUE")]
     overrides: Vec<String>,
@@ -84,6 +92,8 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         "--data {}: the path must not contain a comma, which separates entries in log.dirs",
         data.display()
     );
+    let usual_sql_port = if arguments.port == DEFAULT_PORT { sql_server::DEFAULT_PORT } else { 0 };
+    let sql_port = (!arguments.no_sql).then(|| arguments.sql_port.unwrap_or(usual_sql_port));
     let runtime = start::runtime()?;
     let env = runtime.env();
     let ended = if arguments.nodes == 1 {
@@ -96,20 +106,20 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         );
         let port = if arguments.port == 0 { free_port()? } else { arguments.port };
         let node = LocalNode { directory, port, controller_port: free_port()?, options };
-        runtime.block_on(serve(node, env))
+        runtime.block_on(serve(node, env, sql_port))
     } else {
         let name = format!("dev-{}", arguments.nodes);
         let directory = arguments.data.unwrap_or_else(|| data_directory(&name));
         // First, so that --override wins.
         options.insert(0, ("keld.log.level".to_owned(), arguments.log_level));
         let cluster = LocalCluster::new(directory, arguments.port, arguments.nodes, options)?;
-        runtime.block_on(async move { cluster.serve(&env, StopSignals::catch()?).await })
+        runtime.block_on(async move { cluster.serve(&env, StopSignals::catch()?, sql_port).await })
     };
     ended.context("the node's main task panicked")??;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
+async fn serve(local: LocalNode, env: Env, sql_port: Option<u16>) -> anyhow::Result<()> {
     let mut stop = StopSignals::catch()?;
     let began = env.clock.monotonic();
     let Roles { node, health, registry, pipes } = local.start(&env).await?;
@@ -128,10 +138,12 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
     if let Some(registry) = registry.first() {
         print_status(format_args!("Schema registry on http://{registry}"));
     }
+    let sql = sql_port.and_then(|it| sql_server::start(&address.to_string(), it, &local.directory));
     print_status(format_args!("\nProduce:  echo hello | keld produce -b {address} greetings"));
     print_status(format_args!("Consume:  keld consume -b {address} greetings -o beginning"));
     print_status(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
     stop.received().await;
+    drop(sql);
     tokio::select! {
         () = node_services::stop(&node, &pipes, &env) => {}
         () = stop.insisted(&*env.clock) => anyhow::bail!("stopped without a clean shutdown"),

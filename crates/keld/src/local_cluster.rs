@@ -19,6 +19,7 @@ use keld_env::{Address, Env, Monotonic};
 
 use crate::command_output::print_status;
 use crate::embedded_node::{NodePorts, properties};
+use crate::sql_server;
 use crate::storage::format_for;
 
 /// The maximum size of a local cluster. More nodes on one machine would not demonstrate anything
@@ -124,7 +125,12 @@ impl LocalCluster {
     }
 
     /// Runs the nodes until a stop signal arrives.
-    pub(crate) async fn serve(self, env: &Env, mut stop: StopSignals) -> anyhow::Result<()> {
+    pub(crate) async fn serve(
+        self,
+        env: &Env,
+        mut stop: StopSignals,
+        sql_port: Option<u16>,
+    ) -> anyhow::Result<()> {
         let began = env.clock.monotonic();
         let mut processes = self.start(env)?;
         let outcome = tokio::select! {
@@ -134,6 +140,9 @@ impl LocalCluster {
         match outcome {
             Ok(true) => {
                 self.print_ready(&processes, env.clock.monotonic() - began);
+                let bootstrap = self.bootstrap();
+                let _sql =
+                    sql_port.and_then(|it| sql_server::start(&bootstrap, it, &self.directory));
                 tokio::select! {
                     () = stop.received() => {}
                     () = watch(env, &mut processes) => {}
@@ -156,6 +165,11 @@ impl LocalCluster {
         ensure!(is_any_left, "all nodes have exited; see their logs in {}", self.output());
         print_status(format_args!("Stopped; data is kept in {}", self.directory.display()));
         Ok(())
+    }
+
+    fn bootstrap(&self) -> String {
+        let all = self.all_ports.iter().map(|ports| address(ports).to_string());
+        all.collect::<Vec<_>>().join(",")
     }
 
     fn output(&self) -> String {
@@ -255,9 +269,7 @@ impl LocalCluster {
                 child.id()
             ));
         }
-        let all: Vec<String> =
-            self.all_ports.iter().map(|ports| address(ports).to_string()).collect();
-        let all = all.join(",");
+        let all = self.bootstrap();
         if let Some(first) = processes.first().filter(|process| !process.registry.is_empty()) {
             print_status(format_args!(
                 "  every node serves the Schema Registry, node 1 on http://{}",

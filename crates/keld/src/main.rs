@@ -25,6 +25,7 @@ mod process_metrics;
 #[cfg(test)]
 mod reference_docs;
 mod schema_registry;
+mod sql_server;
 mod start;
 mod storage;
 mod systemd_notify;
@@ -58,6 +59,7 @@ Work with a Keld or Apache Kafka cluster:
   topic        create, list, describe, alter, delete and undelete topics
   produce      produce records from standard input or a file
   consume      consume or search records
+  sql          query topics with SQL, and run live views
   group        inspect consumer groups and lag, reset offsets
   transaction  inspect transactions and abort hanging ones
   config       show and change topic, broker and group configs

@@ -9,11 +9,12 @@ pub(crate) const FREE_MIN: &str = "KELD_FREE_MIN";
 
 /// The text that the output of an example command in `docs/cli.md` must contain, by the example's
 /// title. Examples that are not listed only have to succeed.
-const PRINTED: [(&str, &str); 10] = [
+const PRINTED: [(&str, &str); 11] = [
     ("Consume a whole topic", "\n100\n"),
     ("Consume the last ten records", "91\n"),
     ("Search for text", "hello\n"),
     ("Filter by a JSON field", "{\"id\":42,\"total\":19.5}\n"),
+    ("Query a topic with SQL", "19.5"),
     ("Print partitions, offsets and keys", " 42: {\"id\":42"),
     ("List a topic's consumers", "billing"),
     ("Show topic sizes and growth", "orders"),

@@ -93,7 +93,7 @@ fn run_with_dev_broker(name: &str, start: &str) -> String {
     // `Dev` runs the first block, on free ports.
     assert_eq!(page.examples.remove(0).script, start);
     assert!(page.examples.len() >= 5, "{} blocks", page.examples.len());
-    let dev = Dev::start(directory.path());
+    let dev = Dev::start_with_sql(directory.path());
     let setup = format!("export KELD_BOOTSTRAP_SERVERS={}", dev.address);
     let printed = page.run(&setup, ("localhost:9092", &dev.address));
     dev.stop();

@@ -18,6 +18,7 @@ mod no_side_effects;
 mod operations_docs;
 mod record_search;
 mod redrive;
+mod sql_executable;
 mod topics;
 mod user_errors;
 
@@ -66,9 +67,18 @@ impl Dev {
 
     /// Starts the broker with `options` as overrides.
     fn start_with(data: &Path, options: &[&str]) -> Self {
+        Self::spawn(Command::new(KELD).args(["dev", "--no-sql"]), data, options)
+    }
+
+    /// Starts the broker and `keld-sql`, which takes a free port.
+    fn start_with_sql(data: &Path) -> Self {
+        Self::spawn(Command::new(KELD).arg("dev"), data, &[])
+    }
+
+    fn spawn(dev: &mut Command, data: &Path, options: &[&str]) -> Self {
         let (port, http) = (free_port(), free_port());
-        let mut child = Command::new(KELD)
-            .args(["dev", "--port", &port.to_string(), "--data"])
+        let mut child = dev
+            .args(["--port", &port.to_string(), "--data"])
             .arg(data)
             .args(["--override", &format!("keld.http.listeners=127.0.0.1:{http}")])
             .args(options.iter().flat_map(|option| ["--override", option]))

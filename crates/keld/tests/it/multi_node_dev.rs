@@ -27,7 +27,7 @@ struct Nodes {
 impl Nodes {
     fn start(data: &Path, number: usize) -> Self {
         let mut child = Command::new(KELD)
-            .args(["dev", "--port", "0", "--nodes", &number.to_string(), "--data"])
+            .args(["dev", "--no-sql", "--port", "0", "--nodes", &number.to_string(), "--data"])
             .arg(data)
             .stdout(Stdio::piped())
             .spawn()

@@ -20,6 +20,7 @@ mod role;
 mod rpk_hints;
 mod schema;
 mod secure;
+pub(crate) mod sql;
 mod topic;
 mod transaction;
 mod user;
@@ -46,10 +47,11 @@ use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
-pub(crate) const NAMES: [(&str, &str); 21] = [
+pub(crate) const NAMES: [(&str, &str); 22] = [
     ("topic", "Create, list, describe, alter and delete topics"),
     ("produce", "Produce records from standard input or a file"),
     ("consume", "Consume or search records"),
+    ("sql", "Query topics with SQL, and run live views"),
     ("group", "Inspect consumer groups and lag, reset offsets"),
     ("transaction", "Inspect transactions and abort hanging ones"),
     ("config", "Show and change topic, broker and group configs"),
@@ -88,6 +90,9 @@ enum Verb {
     /// Consume records.
     #[command(after_help = consume::EXAMPLES)]
     Consume(consume::Consume),
+    /// Query topics with SQL, and run live views.
+    #[command(after_help = sql::EXAMPLES)]
+    Sql(Box<sql::SqlArgs>),
     /// Inspect consumer groups and reset their offsets.
     #[command(subcommand, after_help = group::EXAMPLES)]
     Group(group::Group),
@@ -394,6 +399,8 @@ pub(crate) async fn run(terminal: &mut Terminal, env: &Env, words: &[String]) ->
         let unread = unread_settings(given_settings(&matches), matches.subcommand_name());
         Ok((Line::from_arg_matches(&matches)?, unread))
     }) {
+        // `keld-sql` warns about its own arguments.
+        Ok((line @ Line { verb: Verb::Sql(_) }, _)) => line,
         Ok((line, unread)) => {
             unread.iter().for_each(|warning| terminal.error(warning));
             line
@@ -415,15 +422,16 @@ pub(crate) async fn run(terminal: &mut Terminal, env: &Env, words: &[String]) ->
             return error.exit_code();
         }
     };
-    let outcome = dispatch(terminal, env, line.verb).await;
+    let outcome = dispatch(terminal, env, line.verb, words).await;
     finish(terminal, outcome)
 }
 
-async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb) -> Outcome {
+async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb, words: &[String]) -> Outcome {
     match verb {
         Verb::Topic(verb) => boxed(|| topic::run(terminal, env, verb)).await,
         Verb::Produce(verb) => boxed(|| produce::run(terminal, env, verb)).await,
         Verb::Consume(verb) => boxed(|| consume::run(terminal, env, verb)).await,
+        Verb::Sql(_) => sql::run(words.get(2..).unwrap_or_default()),
         Verb::Group(verb) => boxed(|| group::run(terminal, env, verb)).await,
         Verb::Transaction(verb) => boxed(|| transaction::run(terminal, env, verb)).await,
         Verb::Config(verb) => boxed(|| config::run(terminal, env, verb)).await,
@@ -491,7 +499,8 @@ pub(crate) fn unread_settings<'a>(
         .collect()
 }
 
-fn finish(terminal: &mut Terminal, outcome: Outcome) -> i32 {
+/// Prints a command's error, if it has one, and returns its exit code.
+pub fn finish(terminal: &mut Terminal, outcome: Outcome) -> i32 {
     terminal.flush();
     match outcome {
         Ok(()) => 0,

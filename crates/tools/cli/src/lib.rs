@@ -1,8 +1,8 @@
 //! The `keld` subcommands and Kafka-compatible scripts, built on `keld-client`.
 //!
 //! ```text
-//! keld topic | produce | consume | group | transaction | config | apply | acl | schema | role |
-//! secure | cluster | why | link | pipe | cert | log | bench | profile
+//! keld topic | produce | consume | sql | group | transaction | config | apply | acl | schema |
+//! role | secure | cluster | why | link | pipe | cert | log | bench | profile
 //! kafka-topics, kafka-console-producer, kafka-console-consumer, kafka-consumer-groups,
 //! kafka-configs, kafka-get-offsets, kafka-dump-log, kafka-reassign-partitions,
 //! kafka-leader-election, kafka-metadata-quorum, kafka-features, kafka-cluster, kafka-log-dirs,
@@ -21,6 +21,8 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
+pub use commands::finish;
+pub use commands::sql::{ServeArgs, SqlArgs, SqlFormat};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use keld_ops::input_files::SURROUNDINGS;

@@ -35,6 +35,8 @@ pub mod shared_arguments;
 pub mod shared_reports;
 pub mod shutdown_signal;
 pub mod slow_requests;
+pub mod sql_process;
+pub mod sql_tunnel;
 pub mod start_positions;
 pub mod subjects;
 pub mod text_formatting;

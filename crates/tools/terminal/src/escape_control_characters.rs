@@ -10,7 +10,7 @@ pub(crate) fn multiline(text: &str) -> Cow<'_, str> {
 }
 
 /// Escapes all control characters, for a table cell or a status line.
-pub(crate) fn single_line(text: &str) -> Cow<'_, str> {
+pub fn single_line(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
 }
 

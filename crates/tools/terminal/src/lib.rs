@@ -2,7 +2,7 @@
 
 pub mod consumer_output;
 pub mod delivery_tracker;
-mod escape_control_characters;
+pub mod escape_control_characters;
 pub mod input;
 pub mod output;
 pub mod progress;

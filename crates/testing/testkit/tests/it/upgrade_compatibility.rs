@@ -111,7 +111,7 @@ fn command(folder: &Path, addresses: &[String; 3]) -> Child {
         command.args(["start", "now.properties"]);
     } else {
         let port = clients.rsplit(':').next().unwrap_or_default();
-        command.args(["dev", "--port", port, "--data", "data"]);
+        command.args(["dev", "--no-sql", "--port", port, "--data", "data"]);
         for setting in [
             format!("keld.http.listeners={http}"),
             format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controller}"),

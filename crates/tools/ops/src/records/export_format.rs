@@ -144,7 +144,8 @@ fn data_cell(bytes: &[u8]) -> String {
     }
 }
 
-fn text_cell(text: &str) -> String {
+/// Formats text as a CSV cell that a spreadsheet does not run as a formula.
+pub fn text_cell(text: &str) -> String {
     if is_number(text) {
         return text.to_owned();
     }

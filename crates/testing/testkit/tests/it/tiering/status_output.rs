@@ -23,7 +23,16 @@ fn a_development_node_tiers_to_a_directory_and_reports_it() {
     let port = free_port().expect("a port").to_string();
     let mut command = Command::new(setup::keld_binary().expect("the binary"));
     command.current_dir(&directory).stdout(Stdio::null()).stderr(Stdio::null());
-    command.args(["dev", "--port", &port, "--data", "data", "--tiered-storage", "store"]);
+    command.args([
+        "dev",
+        "--no-sql",
+        "--port",
+        &port,
+        "--data",
+        "data",
+        "--tiered-storage",
+        "store",
+    ]);
     let http = format!("127.0.0.1:{}", free_port().expect("a port"));
     command.args(["--override", &format!("keld.http.listeners={http}")]);
     for option in ["keld.registry.listeners", "keld.connect.listeners"] {
