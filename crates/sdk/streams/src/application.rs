@@ -226,6 +226,12 @@ impl Application {
         self.router.process.state_bytes()
     }
 
+    /// Returns the lowest watermark of this process's tasks in Unix milliseconds. It is `None`
+    /// without [`Topology::use_watermarks`], and until every input has reported.
+    pub fn watermark(&self) -> Option<i64> {
+        self.router.process.watermark()
+    }
+
     /// Returns the address of the HTTP query server, if [`Settings::serve_at`] is set.
     pub fn address(&self) -> Option<String> {
         self.router.process.endpoint.get().cloned()

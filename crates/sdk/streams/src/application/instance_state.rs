@@ -123,11 +123,13 @@ pub(super) struct Process {
     reports: Mutex<BTreeMap<usize, ThreadMetrics>>,
 }
 
-/// A thread's consumer lag and state size.
+/// A thread's consumer lag, state size and watermark.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ThreadMetrics {
     pub(super) lags: Vec<(TopicPartition, i64)>,
     pub(super) state_bytes: usize,
+    /// The lowest watermark of the thread's tasks, if they use watermarks.
+    pub(super) watermark: Option<i64>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -212,6 +214,12 @@ impl Process {
     /// The memory use of all state stores, in bytes.
     pub(super) fn state_bytes(&self) -> usize {
         lock(&self.reports).values().map(|report| report.state_bytes).sum()
+    }
+
+    /// The lowest watermark of all tasks, unless one of them is not known.
+    pub(super) fn watermark(&self) -> Option<i64> {
+        let lowest = lock(&self.reports).values().filter_map(|report| report.watermark).min();
+        lowest.filter(|watermark| *watermark != crate::watermark::UNKNOWN)
     }
 
     /// Returns the name under which a stream task's state store is kept in the on-disk state

@@ -257,7 +257,8 @@ impl Worker {
         let is_full = state_bytes > bytes_max;
         let partitions = self.consumer.assignment().into_iter();
         let lags = partitions.filter_map(|it| Some((it.clone(), self.consumer.lag(&it)?)));
-        self.process.report(self.thread, ThreadMetrics { lags: lags.collect(), state_bytes });
+        let (lags, watermark) = (lags.collect(), self.lowest_watermark());
+        self.process.report(self.thread, ThreadMetrics { lags, state_bytes, watermark });
         if self.process.state_db.is_none() || !is_full && now < self.save_at {
             return Ok(());
         }

@@ -87,6 +87,12 @@ impl TaskWatermark {
 }
 
 impl Worker {
+    /// The lowest watermark of the worker's tasks, if they use watermarks.
+    pub(super) fn lowest_watermark(&self) -> Option<i64> {
+        let states = self.tasks.values().filter_map(|work| work.watermark.as_ref());
+        states.map(|state| state.tracker.watermark()).min()
+    }
+
     /// Closes the windows that the tasks' watermarks have passed. Call before tables emit their
     /// changes for a commit.
     pub(super) fn close_windows(&mut self) -> Result<(), WorkerError> {
