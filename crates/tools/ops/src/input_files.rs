@@ -20,6 +20,24 @@ pub fn text(path: &str) -> Result<String, Failure> {
     text.map_err(|error| Failure::failed(format!("{path}: {error}")))
 }
 
+/// Reads text of at most `bytes_max` bytes from `input`, which messages call `name`.
+pub fn bounded_text(
+    input: impl std::io::Read,
+    name: &str,
+    bytes_max: usize,
+) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let read = std::io::Read::read_to_end(&mut input.take(bytes_max as u64 + 1), &mut bytes);
+    if read.map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))? > bytes_max {
+        return Err(Failure::failed(format!(
+            "{name} is longer than the limit of {} KiB",
+            bytes_max >> 10
+        )));
+    }
+    let text = Text::decode(bytes).and_then(Text::certain);
+    text.map_err(|error| Failure::failed(format!("{name}: {error}")))
+}
+
 /// Reads a Java properties file and resolves the config provider references in it. Returns empty
 /// properties if `path` is `None`.
 pub fn properties(path: Option<&str>) -> Result<Properties, Failure> {

@@ -1,0 +1,123 @@
+//! Finds a topic's format and column types from its oldest and newest records.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::try_join_all;
+use keld_client::Schemas;
+use keld_record::Record;
+use keld_schemas::Schema;
+
+use crate::decode::{envelope, without_byte_order_mark};
+use crate::scan::RangeReader;
+use crate::table::TableSpec;
+use crate::types::from_json::Inference;
+use crate::types::from_schema;
+use crate::{OffsetRange, Result, StatementContext};
+
+const PARTITIONS_MAX: usize = 16;
+
+/// The size of the sample, which is divided between both ends of the sampled partitions.
+const RECORDS_MAX: usize = 2000;
+const BYTES_MAX: usize = 4 << 20;
+
+/// Binary data can look like the wire format, so only this many schema IDs are looked up.
+const SCHEMAS_MAX: usize = 32;
+
+/// Returns the table of all records of `topic`.
+pub(super) async fn infer(context: &StatementContext, topic: &str) -> Result<TableSpec> {
+    let records = sample(context, topic).await?;
+    let keys = || records.iter().filter_map(|record| record.key.as_deref());
+    let values = || records.iter().filter_map(|record| record.value.as_deref());
+    let schemas = context.schemas();
+    for ids in [schemas.missing(values()), schemas.missing(keys())] {
+        schemas.load(ids.into_iter().take(SCHEMAS_MAX).collect()).await?;
+    }
+    let has_schema = |data| schemas.split(data).is_ok_and(|wire| wire.to_json().is_ok());
+    let mut table = TableSpec {
+        name: topic.to_owned(),
+        topic: topic.to_owned(),
+        has_registry_keys: keys().next().is_none() || keys().any(has_schema),
+        ..TableSpec::default()
+    };
+
+    let (mut described, mut seen) = (Vec::new(), BTreeSet::new());
+    let (mut plain, mut beside_schema) = (Inference::default(), Inference::default());
+    let (mut objects, mut others) = (0, 0);
+    for value in values() {
+        if let Ok(wire) = schemas.split(value) {
+            if matches!(*wire.schema, Schema::Json(_)) {
+                beside_schema.add_json(wire.payload);
+            }
+            if seen.insert((wire.id, wire.indexes.clone())) {
+                described.push(from_schema::columns(&wire.schema, &wire.indexes));
+            }
+            continue;
+        }
+        let json = without_byte_order_mark(value);
+        let payload = envelope::connect_payload(json);
+        table.has_connect_envelope |= payload.is_some();
+        *(if plain.add_json(payload.unwrap_or(json)) { &mut objects } else { &mut others }) += 1;
+    }
+
+    // The latest version comes first, and gives the order of the columns.
+    let is_empty = values().next().is_none();
+    if is_empty || !described.is_empty() {
+        let latest = match schemas.latest(&format!("{topic}-value")).await {
+            Err(_) if is_empty => None,
+            latest => latest?,
+        };
+        // Only the records show which message of a Protobuf schema the topic uses.
+        let indexes = seen.first().map(|(_, it)| it.clone()).filter(|it| !it.is_empty());
+        let indexes = indexes.unwrap_or_else(|| vec![0]);
+        described.splice(..0, latest.map(|schema| from_schema::columns(&schema, &indexes)));
+    }
+    table.has_registry_values = !described.is_empty();
+    let mut all = Inference::default();
+    let sampled = beside_schema.finish();
+    for mut columns in described {
+        from_schema::complete(&mut columns, sampled.clone());
+        all.add(columns);
+    }
+    // A few objects among mostly other values, as in a text log, do not make columns.
+    if objects >= others {
+        all.add(plain.finish());
+    }
+    table.columns = all.finish();
+    table.has_registry_values |= !table.columns.is_empty() || is_empty;
+    if let Some(id) = values().find_map(Schemas::id_of).filter(|_| !table.has_registry_values) {
+        context.progress().notice(format!(
+            "topic {topic} has no field columns: its values seem to use schema {id}, which the \
+             registry does not have"
+        ));
+    }
+    Ok(table)
+}
+
+async fn sample(context: &StatementContext, topic: &str) -> Result<Vec<Record>> {
+    let snapshot = context.snapshot(topic).await?;
+    let filled: Vec<&OffsetRange> = snapshot.ranges.iter().filter(|it| it.offsets() > 0).collect();
+    let chosen = filled.iter().step_by(filled.len().div_ceil(PARTITIONS_MAX).max(1));
+    let ends = 2 * chosen.len().max(1);
+    let (count, bytes) = (RECORDS_MAX / ends, (BYTES_MAX / ends) as u64);
+    // The first part continues past offsets that compaction or aborted transactions left empty.
+    let parts = chosen.flat_map(|&range| {
+        let middle = range.start.max(range.end - count as i64);
+        [
+            OffsetRange { end: middle, ..range.clone() },
+            OffsetRange { start: middle, ..range.clone() },
+        ]
+    });
+    let read = |range| async move {
+        let (mut reader, mut records) = (RangeReader::new(context.client(), range), Vec::new());
+        while records.len() < count
+            && reader.bytes < bytes
+            && let Some(more) = reader.next().await?
+        {
+            records.extend(more);
+        }
+        records.truncate(count);
+        Result::<_>::Ok(records)
+    };
+    let reads: Vec<_> = parts.map(read).collect();
+    Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+}

@@ -1,0 +1,238 @@
+//! The cluster as one statement sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use keld_client::{
+    Admin, ApiResult, Client, ClientError, ErrorCode, IsolationLevel, OffsetSpec, PartitionIndex,
+    TopicDescription, TopicId, TopicName, TopicPartition,
+};
+use keld_transport::timer;
+use tokio::sync::OnceCell;
+
+use crate::decode::SchemaCache;
+use crate::definitions::{self, Definitions};
+use crate::{ErrorKind, Result, Settings, SqlError};
+
+/// The connections, the snapshot and the progress of one statement. Dropping it closes the
+/// connections.
+#[derive(Debug)]
+pub struct StatementContext {
+    client: Client,
+    settings: Settings,
+    started: keld_env::Monotonic,
+    schemas: Arc<SchemaCache>,
+    definitions: OnceCell<Definitions>,
+    snapshots: Mutex<BTreeMap<String, Arc<OnceCell<Arc<TopicSnapshot>>>>>,
+    progress: Arc<Progress>,
+}
+
+/// The offsets of a topic when the statement first named it.
+#[derive(Debug)]
+pub struct TopicSnapshot {
+    /// The topic ID, which changes if the topic is recreated.
+    pub id: TopicId,
+    /// The committed records of each partition.
+    pub ranges: Vec<OffsetRange>,
+}
+
+/// A range of offsets in one partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OffsetRange {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The first offset.
+    pub start: i64,
+    /// The offset after the last.
+    pub end: i64,
+}
+
+/// The counters of a running statement, and its messages for the user.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// The offsets that the planned scans cover.
+    pub offsets: AtomicU64,
+    /// The offsets that the scans have passed.
+    pub offsets_read: AtomicU64,
+    /// The size of the fetched record batches.
+    pub bytes: AtomicU64,
+    skipped: Mutex<BTreeMap<String, (u64, String)>>,
+    notices: Mutex<BTreeSet<String>>,
+}
+
+impl OffsetRange {
+    /// The number of offsets. Compaction and transaction markers make it exceed that of records.
+    pub fn offsets(&self) -> u64 {
+        self.end.saturating_sub(self.start).max(0).unsigned_abs()
+    }
+}
+
+impl Progress {
+    /// Adds a warning that the user must see with the result.
+    pub fn notice(&self, text: String) {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner).insert(text);
+    }
+
+    /// The warnings so far, including the counts of skipped records.
+    pub fn notices(&self) -> Vec<String> {
+        let skipped = self.skipped.lock().unwrap_or_else(PoisonError::into_inner);
+        let skipped = skipped.iter().map(|(topic, (count, first))| match count {
+            1 => format!("skipped 1 bad record of topic {topic}: {first}"),
+            _ => format!("skipped {count} bad records of topic {topic}, such as {first}"),
+        });
+        let notices = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
+        skipped.chain(notices.iter().cloned()).collect()
+    }
+
+    pub(crate) fn add(counter: &AtomicU64, amount: u64) {
+        counter.fetch_add(amount, Ordering::Relaxed);
+    }
+}
+
+impl StatementContext {
+    /// Creates a context with its own connections, configured like those of `template`.
+    pub fn new(template: &Client, settings: Settings) -> Arc<Self> {
+        let client = Client::lazy(template.env().clone(), template.config().clone())
+            .with_schema_registry(template.schema_registry().cloned());
+        Arc::new(Self {
+            schemas: Arc::new(SchemaCache::new(&client)),
+            started: client.env().clock.monotonic(),
+            client,
+            settings,
+            definitions: OnceCell::new(),
+            snapshots: Mutex::default(),
+            progress: Arc::default(),
+        })
+    }
+
+    /// The statement's client.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// An admin client on the statement's connections.
+    pub fn admin(&self) -> Admin {
+        Admin::new(self.client.clone())
+    }
+
+    /// The statement's counters and warnings.
+    pub fn progress(&self) -> &Arc<Progress> {
+        &self.progress
+    }
+
+    /// The schemas that the statement has loaded.
+    pub fn schemas(&self) -> &Arc<SchemaCache> {
+        &self.schemas
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Runs `work`, unless the statement times out first.
+    pub async fn within_timeout<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let Some(timeout) = self.settings.timeout() else { return work.await };
+        let (clock, deadline) = (&*self.client.env().clock, self.started + timeout);
+        // A stream whose batches are always ready would never reach the timer.
+        if clock.monotonic() < deadline
+            && let Ok(result) = timer::until(clock, deadline, work).await
+        {
+            return result;
+        }
+        Err(ErrorKind::Canceled
+            .error(format!("the statement ran longer than its timeout of {timeout:?}"))
+            .with_hint(
+                "add a condition on _time or _offset, or raise statement_timeout or --timeout",
+            ))
+    }
+
+    /// The declared tables and the views.
+    pub async fn definitions(&self) -> Result<&Definitions> {
+        self.definitions.get_or_try_init(|| definitions::read(self)).await
+    }
+
+    /// Describes a topic, or returns `None` if it does not exist.
+    pub async fn describe(&self, topic: &str) -> Result<Option<TopicDescription>> {
+        let name = TopicName::new(topic);
+        match self.admin().describe_topics(std::slice::from_ref(&name)).await?.remove(&name) {
+            Some(Err(error))
+                if !matches!(
+                    error.code,
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION
+                ) =>
+            {
+                Err(ClientError::Api { what: format!("describing topic {topic}"), error }.into())
+            }
+            described => Ok(described.and_then(ApiResult::ok)),
+        }
+    }
+
+    /// The offsets of `topic`. Every call in a statement returns the same ones.
+    pub async fn snapshot(&self, topic: &str) -> Result<Arc<TopicSnapshot>> {
+        let cell = {
+            let mut snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(snapshots.entry(topic.to_owned()).or_default())
+        };
+        cell.get_or_try_init(|| async { self.offsets_now(topic).await.map(Arc::new) })
+            .await
+            .cloned()
+    }
+
+    /// The current offsets of `topic`.
+    pub async fn offsets_now(&self, topic: &str) -> Result<TopicSnapshot> {
+        let described = self.describe(topic).await?.ok_or_else(|| unknown_topic(topic))?;
+        let partition = |index: PartitionIndex| TopicPartition::new(described.name.clone(), index);
+        let partitions = || described.partitions.iter().map(|it| partition(it.index));
+        let (starts, ends) = tokio::try_join!(
+            self.list_offsets(partitions().map(|it| (it, OffsetSpec::Earliest)).collect()),
+            self.list_offsets(partitions().map(|it| (it, OffsetSpec::Latest)).collect()),
+        )?;
+        let ranges = starts.into_iter().zip(ends.into_values());
+        let ranges = ranges.map(|((partition, start), end)| OffsetRange { partition, start, end });
+        Ok(TopicSnapshot { id: described.id, ranges: ranges.collect() })
+    }
+
+    /// Looks up an offset for every partition in `wanted`, or fails. -1 means that none matches.
+    pub(crate) async fn list_offsets(
+        &self,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let mut listed = self.admin().list_offsets(&wanted, IsolationLevel::ReadCommitted).await?;
+        let offset = |partition: TopicPartition| {
+            let what = format!("listing the offsets of {partition}");
+            match listed.remove(&partition) {
+                Some(Ok(listed)) => Ok((partition, listed.offset.get())),
+                Some(Err(error)) => Err(ClientError::Api { what, error }.into()),
+                None => Err(ErrorKind::Cluster.error(format!("{what}: no response"))),
+            }
+        };
+        wanted.into_keys().map(offset).collect()
+    }
+
+    /// Counts a record that cannot be decoded if such records are skipped, and fails otherwise.
+    pub(crate) fn bad_record(
+        &self,
+        partition: &TopicPartition,
+        offset: i64,
+        reason: &str,
+    ) -> Result<()> {
+        let TopicPartition { topic, partition } = partition;
+        let place = || format!("partition {partition}, offset {offset}: {reason}");
+        if !self.settings.skip_bad_records {
+            return Err(ErrorKind::Data.error(format!("topic {topic}, {}", place())).with_hint(
+                "declare other column types with CREATE TABLE, or skip and count such records with \
+                 --skip-bad-records or SET bad_records = 'skip'",
+            ));
+        }
+        let mut skipped = self.progress.skipped.lock().unwrap_or_else(PoisonError::into_inner);
+        skipped.entry(topic.to_string()).or_insert_with(|| (0, place())).0 += 1;
+        Ok(())
+    }
+}
+
+pub(crate) fn unknown_topic(topic: &str) -> SqlError {
+    ErrorKind::UnknownTable
+        .error(format!("topic {topic} does not exist"))
+        .with_hint("SHOW TABLES lists the tables")
+}

@@ -1,0 +1,212 @@
+//! Decodes records into the rows of a table.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    ArrayRef, Int64Array, RecordBatch, RecordBatchOptions, StringBuilder, TimestampMicrosecondArray,
+};
+use datafusion::arrow::datatypes::SchemaRef;
+use keld_client::Schemas;
+use keld_record::{Header, Record};
+use keld_schemas::json::write_string;
+
+use crate::Result;
+use crate::table::{Metadata, RowSource, TableSpec};
+use crate::types::{Column, UTC};
+
+pub(crate) mod envelope;
+mod json_columns;
+mod registry;
+pub(crate) mod scalars;
+
+pub use json_columns::JsonColumns;
+pub use registry::SchemaCache;
+
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// Builds batches with some columns of a table.
+#[derive(Debug)]
+pub struct RecordDecoder {
+    table: Arc<TableSpec>,
+    schemas: Arc<SchemaCache>,
+    schema: SchemaRef,
+    /// `None` if no field of the value is selected.
+    fields: Option<JsonColumns>,
+    /// One entry per selected column: `None` for a field of the value.
+    outputs: Vec<Option<MetadataBuilder>>,
+    rows: usize,
+}
+
+#[derive(Debug)]
+enum MetadataBuilder {
+    Numbers(Metadata, Vec<i64>),
+    Texts(Metadata, StringBuilder),
+}
+
+impl RecordDecoder {
+    /// Creates a decoder for the columns at the indexes `projection` of the table's schema.
+    pub fn new(
+        table: &Arc<TableSpec>,
+        projection: &[usize],
+        schemas: &Arc<SchemaCache>,
+    ) -> Result<Self> {
+        let selected: Vec<Column> =
+            projection.iter().filter_map(|index| table.columns.get(*index)).cloned().collect();
+        let output = |index: &usize| {
+            Some(match *Metadata::ALL.get(index.checked_sub(table.columns.len())?)? {
+                it @ (Metadata::Partition | Metadata::Offset | Metadata::Time) => {
+                    MetadataBuilder::Numbers(it, Vec::new())
+                }
+                it => MetadataBuilder::Texts(it, StringBuilder::new()),
+            })
+        };
+        let (reports, has_all) = (!table.is_declared, selected.len() == table.columns.len());
+        let fields = JsonColumns::reporting(&selected, reports && has_all, reports);
+        Ok(Self {
+            table: Arc::clone(table),
+            schemas: Arc::clone(schemas),
+            schema: Arc::new(table.schema().project(projection)?),
+            fields: Some(fields).filter(|_| !selected.is_empty()),
+            outputs: projection.iter().map(output).collect(),
+            rows: 0,
+        })
+    }
+
+    /// Appends the row of a record, whose schemas must be loaded. Returns `false` if the record
+    /// deletes its key from a table of latest values. After an error the columns are unchanged.
+    pub fn push(&mut self, partition: i32, record: &Record) -> Result<bool, String> {
+        let is_keyed = self.table.rows != RowSource::Records;
+        let needs_json = self.fields.is_some()
+            || self.table.is_debezium
+            || (is_keyed && self.table.has_connect_envelope);
+        let json =
+            record.value.as_deref().filter(|_| needs_json).map(|it| self.json(it)).transpose()?;
+        let mut row = json.as_deref();
+        if self.table.has_connect_envelope {
+            row = row.map(|json| envelope::connect_payload(json).unwrap_or(json));
+        }
+        row = row.filter(|json| *json != b"null");
+        if let Some(event) = row.filter(|_| self.table.is_debezium) {
+            row = envelope::debezium_row(event)?;
+        }
+        if is_keyed && (record.value.is_none() || (needs_json && row.is_none())) {
+            return Ok(false);
+        }
+        match (&mut self.fields, row) {
+            (Some(fields), Some(json)) => fields.push(json)?,
+            (Some(fields), None) => fields.push_nulls(),
+            (None, _) => {}
+        }
+        let mut outputs = std::mem::take(&mut self.outputs);
+        for output in outputs.iter_mut().flatten() {
+            match output {
+                MetadataBuilder::Numbers(Metadata::Partition, values) => {
+                    values.push(partition.into())
+                }
+                MetadataBuilder::Numbers(Metadata::Offset, values) => {
+                    values.push(record.offset.get())
+                }
+                MetadataBuilder::Numbers(_, values) => values.push(record.timestamp),
+                MetadataBuilder::Texts(Metadata::Key, texts) => {
+                    texts.append_option(self.key(record))
+                }
+                MetadataBuilder::Texts(Metadata::Value, texts) => {
+                    // Shows the raw bytes of a value that cannot be decoded, to help find the cause.
+                    let value = record.value.as_deref();
+                    let value = value.map(|it| self.json(it).unwrap_or(Cow::Borrowed(it)));
+                    texts.append_option(value.as_deref().map(text));
+                }
+                MetadataBuilder::Texts(_, texts) => texts.append_value(headers(&record.headers)),
+            }
+        }
+        self.outputs = outputs;
+        self.rows += 1;
+        Ok(true)
+    }
+
+    /// The value of the `_key` column.
+    pub fn key<'r>(&self, record: &'r Record) -> Option<Cow<'r, str>> {
+        let key = record.key.as_deref()?;
+        let wire = self.table.has_registry_keys.then(|| self.schemas.split(key).ok()).flatten();
+        Some(match wire.and_then(|wire| wire.to_json().ok()) {
+            Some(json) => serde_json::from_slice::<String>(&json)
+                .unwrap_or_else(|_| text(&json).into_owned())
+                .into(),
+            None if self.table.has_connect_envelope => {
+                text(envelope::connect_payload(key).unwrap_or(key))
+            }
+            None => text(key),
+        })
+    }
+
+    /// The number of rows since the last [`finish`](Self::finish).
+    pub fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// Returns the rows as a batch, and starts a new one.
+    pub fn finish(&mut self) -> Result<RecordBatch> {
+        let fields = self.fields.as_mut().map(JsonColumns::finish).transpose()?;
+        let mut fields = fields.unwrap_or_default().into_iter();
+        let array = |output: &mut Option<MetadataBuilder>| -> Option<ArrayRef> {
+            Some(match output {
+                None => fields.next()?,
+                Some(MetadataBuilder::Texts(_, texts)) => Arc::new(texts.finish()),
+                Some(MetadataBuilder::Numbers(Metadata::Time, values)) => {
+                    // Kafka writes -1 for a record without a timestamp.
+                    let micros =
+                        values.drain(..).map(|ms| ms.checked_mul(1000).filter(|_| ms >= 0));
+                    Arc::new(micros.collect::<TimestampMicrosecondArray>().with_timezone(UTC))
+                }
+                Some(MetadataBuilder::Numbers(_, values)) => {
+                    Arc::new(Int64Array::from(std::mem::take(values)))
+                }
+            })
+        };
+        let arrays = self.outputs.iter_mut().filter_map(array).collect();
+        let options =
+            RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows)));
+        Ok(RecordBatch::try_new_with_options(Arc::clone(&self.schema), arrays, &options)?)
+    }
+
+    /// The fields that records had but the inferred columns lack.
+    pub(crate) fn unknown_fields(&self) -> Vec<String> {
+        self.fields.as_ref().map(JsonColumns::unknown_fields).unwrap_or_default()
+    }
+
+    fn json<'v>(&self, value: &'v [u8]) -> Result<Cow<'v, [u8]>, String> {
+        if self.table.has_registry_values && Schemas::id_of(value).is_some() {
+            return self.schemas.split(value)?.to_json().map(Cow::Owned);
+        }
+        Ok(Cow::Borrowed(without_byte_order_mark(value)))
+    }
+}
+
+pub(crate) fn without_byte_order_mark(json: &[u8]) -> &[u8] {
+    json.strip_prefix(BYTE_ORDER_MARK).unwrap_or(json)
+}
+
+/// Bytes as text. Binary data becomes `base64:` and its encoding, so that different keys stay
+/// different. PostgreSQL clients cannot handle NUL, so text with it counts as binary.
+fn text(bytes: &[u8]) -> Cow<'_, str> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !bytes.contains(&0) => Cow::Borrowed(text),
+        _ => Cow::Owned(format!("base64:{}", keld_types::base64::encode(bytes))),
+    }
+}
+
+/// Headers as a JSON object, in which a repeated header is a repeated key.
+fn headers(headers: &[Header]) -> String {
+    let mut json = String::from("{");
+    for (index, header) in headers.iter().enumerate() {
+        json.push_str(if index == 0 { "" } else { "," });
+        write_string(&header.key_text(), &mut json);
+        json.push(':');
+        match &header.value {
+            Some(value) => write_string(&text(value), &mut json),
+            None => json.push_str("null"),
+        }
+    }
+    json + "}"
+}

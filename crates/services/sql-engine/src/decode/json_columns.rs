@@ -1,0 +1,417 @@
+//! Decodes JSON objects into Arrow arrays. Fields without a column are skipped, not decoded.
+//!
+//! Arrow's own builders cannot take back a row, which skipping a bad record needs.
+
+use std::collections::{BTreeSet, HashMap};
+use std::mem::take;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    ArrayRef, BinaryArray, BooleanArray, Date32Array, Decimal128Array, Float64Array, Int64Array,
+    ListArray, StringArray, StructArray, TimestampMicrosecondArray,
+};
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::datatypes::Field;
+use datafusion::arrow::error::ArrowError;
+use jiter::{Jiter, JiterError, NumberInt, Peek};
+
+use super::scalars;
+use crate::types::{Column, ColumnType, UTC};
+
+/// Up to this number of columns, comparing names is faster than hashing them.
+const LINEAR_SEARCH_MAX: usize = 24;
+const UNKNOWN_FIELDS_MAX: usize = 10;
+const QUOTED_CHARS_MAX: usize = 60;
+
+/// Builds one array per column from JSON objects.
+#[derive(Debug)]
+pub struct JsonColumns {
+    columns: Vec<ColumnBuilder>,
+    positions: HashMap<String, usize>,
+    rows: usize,
+    /// The first names of skipped fields, if the caller wants to know them.
+    unknown: Option<BTreeSet<String>>,
+}
+
+#[derive(Debug)]
+struct ColumnBuilder {
+    name: String,
+    column_type: ColumnType,
+    is_valid: Vec<bool>,
+    values: Values,
+}
+
+#[derive(Debug)]
+enum Values {
+    /// Booleans, integers, dates and timestamps.
+    Integers(Vec<i64>),
+    Floats(Vec<f64>),
+    Decimals(Vec<i128>),
+    /// The start of each value followed by the end of the last, and the bytes.
+    Bytes(Vec<i32>, Vec<u8>),
+    List(Vec<i32>, Box<ColumnBuilder>),
+    Struct(JsonColumns),
+}
+
+enum DecodeError {
+    Json(JiterError),
+    Mismatch { path: String, value: String, expected: String },
+}
+
+impl From<JiterError> for DecodeError {
+    fn from(error: JiterError) -> Self {
+        Self::Json(error)
+    }
+}
+
+impl JsonColumns {
+    /// Creates empty columns.
+    pub fn new(columns: &[Column]) -> Self {
+        Self::reporting(columns, false, false)
+    }
+
+    /// Like [`new`](Self::new), and remembers skipped fields at the top level or in structs.
+    pub(super) fn reporting(columns: &[Column], top_level: bool, nested: bool) -> Self {
+        let builder = |it: &Column| ColumnBuilder::new(&it.name, &it.column_type, nested);
+        Self {
+            columns: columns.iter().map(builder).collect(),
+            positions: columns.iter().map(|it| it.name.clone()).zip(0..).collect(),
+            rows: 0,
+            unknown: top_level.then(BTreeSet::new),
+        }
+    }
+
+    /// Appends the object `json` as a row. After an error the columns are unchanged.
+    pub fn push(&mut self, json: &[u8]) -> Result<(), String> {
+        let (mut parser, rows) = (Jiter::new(json).with_allow_inf_nan(), self.rows);
+        if parser.peek().ok() != Some(Peek::Object) {
+            return Err(format!("the value is not a JSON object: {}", excerpt(json)));
+        }
+        let decoded = self.object(&mut parser).and_then(|()| Ok(parser.finish()?));
+        decoded.map_err(|error| {
+            self.truncate(rows);
+            match error {
+                DecodeError::Json(error) => format!("the value is not valid JSON: {error}"),
+                DecodeError::Mismatch { path, value, expected } => {
+                    format!("field {path} is {value}, which does not fit the type {expected}")
+                }
+            }
+        })
+    }
+
+    /// Appends a row of nulls.
+    pub fn push_nulls(&mut self) {
+        self.columns.iter_mut().for_each(ColumnBuilder::push_null);
+        self.rows += 1;
+    }
+
+    /// Returns the arrays, and starts new ones.
+    pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
+        self.rows = 0;
+        self.columns.iter_mut().map(ColumnBuilder::finish).collect()
+    }
+
+    /// The paths of skipped fields.
+    pub(super) fn unknown_fields(&self) -> Vec<String> {
+        let nested = self.columns.iter().flat_map(|column| {
+            let mut inner = column;
+            while let Values::List(_, items) = &inner.values {
+                inner = items;
+            }
+            let Values::Struct(fields) = &inner.values else { return Vec::new() };
+            fields.unknown_fields().iter().map(|it| format!("{}.{it}", column.name)).collect()
+        });
+        self.unknown.iter().flatten().cloned().chain(nested).take(UNKNOWN_FIELDS_MAX).collect()
+    }
+
+    fn object(&mut self, parser: &mut Jiter<'_>) -> Result<(), DecodeError> {
+        let mut key = parser.known_object()?;
+        while let Some(name) = key {
+            let position = if self.columns.len() <= LINEAR_SEARCH_MAX {
+                self.columns.iter().position(|column| column.name == name)
+            } else {
+                self.positions.get(name).copied()
+            };
+            if let Some(position) = position {
+                let column = &mut self.columns[position];
+                // The last of repeated keys wins.
+                if column.is_valid.len() > self.rows {
+                    column.truncate(self.rows);
+                }
+                let peek = parser.peek()?;
+                column.push(parser, peek).map_err(|error| error.within(&column.name))?;
+            } else {
+                if let Some(unknown) = &mut self.unknown
+                    && unknown.len() < UNKNOWN_FIELDS_MAX
+                {
+                    unknown.insert(name.chars().take(QUOTED_CHARS_MAX).collect());
+                }
+                parser.next_skip()?;
+            }
+            key = parser.next_key()?;
+        }
+        let rows = self.rows;
+        let missing = self.columns.iter_mut().filter(|column| column.is_valid.len() == rows);
+        missing.for_each(ColumnBuilder::push_null);
+        self.rows += 1;
+        Ok(())
+    }
+
+    fn truncate(&mut self, rows: usize) {
+        self.rows = rows;
+        self.columns.iter_mut().for_each(|column| column.truncate(rows));
+    }
+}
+
+impl DecodeError {
+    fn within(mut self, field: &str) -> Self {
+        if let Self::Mismatch { path, .. } = &mut self {
+            *path = if path.is_empty() { field.to_owned() } else { format!("{field}.{path}") };
+        }
+        self
+    }
+}
+
+impl ColumnBuilder {
+    fn new(name: &str, column_type: &ColumnType, reports: bool) -> Self {
+        let values = match column_type {
+            ColumnType::Boolean | ColumnType::BigInt | ColumnType::Date | ColumnType::Timestamp => {
+                Values::Integers(Vec::new())
+            }
+            ColumnType::Double => Values::Floats(Vec::new()),
+            ColumnType::Decimal(..) => Values::Decimals(Vec::new()),
+            ColumnType::Unknown | ColumnType::Text | ColumnType::Bytes => {
+                Values::Bytes(vec![0], Vec::new())
+            }
+            ColumnType::List(item) => Values::List(vec![0], Box::new(Self::new("", item, reports))),
+            ColumnType::Struct(it) => Values::Struct(JsonColumns::reporting(it, reports, reports)),
+        };
+        Self {
+            name: name.to_owned(),
+            column_type: column_type.clone(),
+            is_valid: Vec::new(),
+            values,
+        }
+    }
+
+    fn push(&mut self, parser: &mut Jiter<'_>, peek: Peek) -> Result<(), DecodeError> {
+        if peek == Peek::Null {
+            self.push_null();
+            return Ok(parser.known_null()?);
+        }
+        let start = parser.current_index();
+        if self.push_value(parser, peek)?.is_none() {
+            if parser.current_index() == start {
+                parser.known_skip(peek)?;
+            }
+            let (value, expected) = (parser.slice_to_current(start), self.column_type.to_string());
+            return Err(DecodeError::Mismatch {
+                path: String::new(),
+                value: excerpt(value),
+                expected,
+            });
+        }
+        self.is_valid.push(true);
+        Ok(())
+    }
+
+    /// Returns `None` if the value does not fit the column.
+    fn push_value(
+        &mut self,
+        parser: &mut Jiter<'_>,
+        peek: Peek,
+    ) -> Result<Option<()>, DecodeError> {
+        Ok(match (&mut self.values, &self.column_type) {
+            (Values::Integers(values), column_type) => {
+                integer(parser, peek, column_type)?.map(|value| values.push(value))
+            }
+            (Values::Floats(values), _) if peek.is_num() => {
+                values.push(parser.known_float(peek)?);
+                Some(())
+            }
+            (Values::Floats(values), _) => {
+                scalar(parser, peek)?.and_then(|it| it.parse().ok()).map(|value| values.push(value))
+            }
+            (Values::Decimals(values), ColumnType::Decimal(precision, scale)) => {
+                scalar(parser, peek)?
+                    .and_then(|text| scalars::decimal(text, *precision, *scale))
+                    .map(|value| values.push(value))
+            }
+            (Values::Bytes(offsets, bytes), ColumnType::Bytes) if peek == Peek::String => {
+                let decoded = keld_types::base64::decode(parser.known_str()?);
+                decoded.and_then(|decoded| append(offsets, bytes, &decoded))
+            }
+            (Values::Bytes(..), ColumnType::Bytes) => None,
+            (Values::Bytes(offsets, bytes), _) if peek == Peek::String => {
+                append(offsets, bytes, parser.known_str()?.as_bytes())
+            }
+            (Values::Bytes(offsets, bytes), _) => {
+                let start = parser.current_index();
+                parser.known_skip(peek)?;
+                let text = std::str::from_utf8(parser.slice_to_current(start)).ok();
+                text.and_then(|text| append(offsets, bytes, text.as_bytes()))
+            }
+            (Values::List(offsets, items), _) if peek == Peek::Array => {
+                let mut next = parser.known_array()?;
+                while let Some(peek) = next {
+                    items.push(parser, peek)?;
+                    next = parser.array_step()?;
+                }
+                i32::try_from(items.is_valid.len()).ok().map(|end| offsets.push(end))
+            }
+            (Values::Struct(fields), _) if peek == Peek::Object => Some(fields.object(parser)?),
+            _ => None,
+        })
+    }
+
+    fn push_null(&mut self) {
+        self.is_valid.push(false);
+        match &mut self.values {
+            Values::Integers(values) => values.push(0),
+            Values::Floats(values) => values.push(0.0),
+            Values::Decimals(values) => values.push(0),
+            Values::Bytes(offsets, _) | Values::List(offsets, _) => {
+                offsets.push(offsets[offsets.len() - 1]);
+            }
+            Values::Struct(fields) => fields.push_nulls(),
+        }
+    }
+
+    fn truncate(&mut self, rows: usize) {
+        self.is_valid.truncate(rows);
+        match &mut self.values {
+            Values::Integers(values) => values.truncate(rows),
+            Values::Floats(values) => values.truncate(rows),
+            Values::Decimals(values) => values.truncate(rows),
+            Values::Bytes(offsets, bytes) => {
+                offsets.truncate(rows + 1);
+                bytes.truncate(offsets[rows] as usize);
+            }
+            Values::List(offsets, items) => {
+                offsets.truncate(rows + 1);
+                items.truncate(offsets[rows] as usize);
+            }
+            Values::Struct(fields) => fields.truncate(rows),
+        }
+    }
+
+    fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
+        let nulls =
+            Some(NullBuffer::from(take(&mut self.is_valid))).filter(|it| it.null_count() > 0);
+        let bounds = |it: &mut Vec<i32>| OffsetBuffer::new(std::mem::replace(it, vec![0]).into());
+        Ok(match (&mut self.values, &self.column_type) {
+            (Values::Integers(values), ColumnType::Boolean) => {
+                Arc::new(BooleanArray::new(values.drain(..).map(|it| it != 0).collect(), nulls))
+            }
+            (Values::Integers(values), ColumnType::Date) => {
+                Arc::new(Date32Array::new(values.drain(..).map(|it| it as i32).collect(), nulls))
+            }
+            (Values::Integers(values), ColumnType::Timestamp) => Arc::new(
+                TimestampMicrosecondArray::new(take(values).into(), nulls).with_timezone(UTC),
+            ),
+            (Values::Integers(values), _) => Arc::new(Int64Array::new(take(values).into(), nulls)),
+            (Values::Floats(values), _) => Arc::new(Float64Array::new(take(values).into(), nulls)),
+            (Values::Decimals(values), decimal) => Arc::new(
+                Decimal128Array::new(take(values).into(), nulls).with_data_type(decimal.arrow()),
+            ),
+            (Values::Bytes(offsets, bytes), ColumnType::Bytes) => {
+                Arc::new(BinaryArray::try_new(bounds(offsets), take(bytes).into(), nulls)?)
+            }
+            (Values::Bytes(offsets, bytes), _) => {
+                Arc::new(StringArray::try_new(bounds(offsets), take(bytes).into(), nulls)?)
+            }
+            (Values::List(offsets, items), _) => {
+                let field = Arc::new(Field::new_list_field(items.column_type.arrow(), true));
+                Arc::new(ListArray::try_new(field, bounds(offsets), items.finish()?, nulls)?)
+            }
+            (Values::Struct(fields), _) => {
+                let field = |it: &ColumnBuilder| Field::new(&it.name, it.column_type.arrow(), true);
+                let names = fields.columns.iter().map(field).collect();
+                Arc::new(StructArray::try_new(names, fields.finish()?, nulls)?)
+            }
+        })
+    }
+}
+
+/// Decodes a value of a type that is stored as an integer.
+fn integer(parser: &mut Jiter<'_>, peek: Peek, of: &ColumnType) -> Result<Option<i64>, JiterError> {
+    Ok(match (of, peek) {
+        (ColumnType::Boolean, Peek::True | Peek::False) => Some(parser.known_bool(peek)?.into()),
+        (ColumnType::Boolean, _) => {
+            scalar(parser, peek)?.and_then(|text| text.parse::<bool>().ok()).map(i64::from)
+        }
+        (ColumnType::Date, Peek::String) => scalars::date(parser.known_str()?).map(i64::from),
+        (ColumnType::Timestamp, Peek::String) => scalars::timestamp(parser.known_str()?),
+        _ if peek.is_num() => {
+            let text = parser.known_number_bytes(peek)?;
+            let number = match NumberInt::try_from(text) {
+                Ok(NumberInt::Int(number)) => Some(number),
+                _ => std::str::from_utf8(text).ok().and_then(scalars::integer),
+            };
+            // Dates and timestamps outside the years 0 to 9999 mean that the unit is another one.
+            match of {
+                ColumnType::Date => number.filter(|days| (-719_528..2_932_897).contains(days)),
+                ColumnType::Timestamp => number
+                    .filter(|millis| (-62_167_219_200_000..253_402_300_800_000).contains(millis))
+                    .map(|millis| millis * 1000),
+                _ => number,
+            }
+        }
+        _ => scalar(parser, peek)?.and_then(scalars::integer),
+    })
+}
+
+/// The text of a number or a string.
+fn scalar<'p>(parser: &'p mut Jiter<'_>, peek: Peek) -> Result<Option<&'p str>, JiterError> {
+    Ok(match peek {
+        Peek::String => Some(parser.known_str()?),
+        _ if peek.is_num() => std::str::from_utf8(parser.known_number_bytes(peek)?).ok(),
+        _ => None,
+    })
+}
+
+fn append(offsets: &mut Vec<i32>, bytes: &mut Vec<u8>, value: &[u8]) -> Option<()> {
+    offsets.push(i32::try_from(bytes.len() + value.len()).ok()?);
+    bytes.extend_from_slice(value);
+    Some(())
+}
+
+/// The start of a value, for an error message.
+fn excerpt(value: &[u8]) -> String {
+    let start = String::from_utf8_lossy(&value[..value.len().min(QUOTED_CHARS_MAX)]);
+    let more = if value.len() > QUOTED_CHARS_MAX { "…" } else { "" };
+    format!("{}{more}", start.replace(char::is_control, "\u{fffd}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::arrow::util::display::array_value_to_string;
+
+    use super::*;
+
+    #[test]
+    fn a_bad_row_leaves_no_trace_in_nested_columns() {
+        let item = ColumnType::Struct(vec![Column::new("n", ColumnType::BigInt)]);
+        let mut columns = JsonColumns::new(&[
+            Column::new("text", ColumnType::Text),
+            Column::new("items", ColumnType::List(Box::new(item))),
+        ]);
+        columns.push(br#"{"te\u0078t":"old","text":{"a": 1},"items":[{"n":"7"},null]}"#).unwrap();
+        assert_eq!(
+            columns.push(br#"{"text":"b","items":[{"n":1},{"n":1.5}]}"#).unwrap_err(),
+            "field items.n is 1.5, which does not fit the type bigint"
+        );
+        for invalid in
+            [&br#"{"text":"c"} x"#[..], br#"{"items":[{"n":1"#, b"", b"{\"text\":\"\xff\"}"]
+        {
+            columns.push(invalid).unwrap_err();
+        }
+        columns.push(br#"{"items":[{"n":9007199254740993}]}"#).unwrap();
+        let arrays = columns.finish().unwrap();
+        let row = |row| arrays.iter().map(move |it| array_value_to_string(it, row).unwrap());
+        assert_eq!(
+            row(0).chain(row(1)).collect::<Vec<_>>(),
+            [r#"{"a": 1}"#, "[{n: 7}, ]", "", "[{n: 9007199254740993}]"]
+        );
+    }
+}

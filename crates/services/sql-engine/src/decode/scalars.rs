@@ -1,0 +1,58 @@
+//! Parses the text of numbers, dates and timestamps.
+
+use datafusion::arrow::array::timezone::Tz;
+use datafusion::arrow::compute::kernels::cast_utils::{Parser, parse_decimal, string_to_datetime};
+use datafusion::arrow::datatypes::{Date32Type, Decimal128Type};
+use std::sync::LazyLock;
+
+use crate::types::{PRECISION_MAX, UTC};
+
+static ZONE: LazyLock<Tz> = LazyLock::new(|| UTC.parse().expect("a valid offset"));
+
+/// Days since 1970.
+pub(crate) fn date(text: &str) -> Option<i32> {
+    Date32Type::parse(text)
+}
+
+/// Microseconds since 1970. A time without an offset is UTC.
+pub(crate) fn timestamp(text: &str) -> Option<i64> {
+    string_to_datetime(&*ZONE, text).ok().map(|time| time.timestamp_micros())
+}
+
+/// An integer, also if it is written as `5.0` or `1e3`.
+pub(super) fn integer(text: &str) -> Option<i64> {
+    /// Larger floats do not hold every integer.
+    const EXACT_MAX: f64 = (1_u64 << 53) as f64;
+    text.parse().ok().or_else(|| {
+        let float: f64 = text.parse().ok()?;
+        (float.fract() == 0.0 && float.abs() < EXACT_MAX).then_some(float as i64)
+    })
+}
+
+/// The unscaled value of a decimal. Extra fraction digits are rounded, as in PostgreSQL.
+pub(super) fn decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
+    // Arrow's parser counts digits and exponents in small integers.
+    if text.len() > 100 || text.split_once(['e', 'E']).is_some_and(|(_, power)| power.len() > 3) {
+        return None;
+    }
+    let parse = |scale| parse_decimal::<Decimal128Type>(text, PRECISION_MAX, scale).ok();
+    let rounded = parse(scale + 1).map(|finer| (finer + 5 * finer.signum()) / 10);
+    let unscaled = rounded.or_else(|| parse(scale))?;
+    (unscaled.unsigned_abs() < 10_u128.pow(precision.into())).then_some(unscaled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_converted_exactly_or_refused() {
+        assert_eq!(["5.0", "1e3", "5.5", "1e19"].map(integer), [Some(5), Some(1000), None, None]);
+        assert_eq!(
+            ["1.005", "-1.004", "1.5e1", "999.995", "1e999", "x", ""].map(|it| decimal(it, 5, 2)),
+            [Some(101), Some(-100), Some(1500), None, None, None, None]
+        );
+        let widest = "9".repeat(38);
+        assert_eq!(decimal(&widest, 38, 0), widest.parse().ok());
+    }
+}

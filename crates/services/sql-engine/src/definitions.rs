@@ -1,0 +1,158 @@
+//! Declared tables and views, stored in a compacted topic with one JSON record per name.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_client::{
+    ClientError, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicName,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::scan::RangeReader;
+use crate::table::Tables;
+use crate::types::Column;
+use crate::{ErrorKind, Result, StatementContext};
+
+/// The topic of the definitions.
+pub const TOPIC: &str = "_keld_sql";
+
+/// The definitions by name.
+pub type Definitions = BTreeMap<String, Definition>;
+
+/// A declared table or a view.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Definition {
+    /// The topic that holds the rows.
+    pub topic: String,
+    /// The fields of its record values.
+    pub columns: Vec<Column>,
+    /// The query that writes the topic, unless this is a declared table.
+    pub view: Option<View>,
+}
+
+/// A continuous query.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct View {
+    /// Whether the topic holds current rows by key, instead of appended rows.
+    pub is_materialized: bool,
+    /// The text of the query.
+    pub query: String,
+    /// The inputs, with the types that they had when the view was created.
+    pub tables: Tables,
+    /// The ID of each input topic and of the output topic, to detect that one was recreated.
+    pub topic_ids: BTreeMap<String, String>,
+    /// The stream processing application's ID, which is also its consumer group.
+    pub application: String,
+    /// The application's repartition topics, each after the ones that feed it.
+    pub repartition_topics: Vec<String>,
+    /// Describes the layout of the state. A version that would lay it out differently stops.
+    pub layout: String,
+    /// How long a window of a stream accepts records after its end.
+    pub grace_ms: i64,
+    /// How long an input partition is quiet before it stops holding windows open.
+    pub idle_timeout_ms: i64,
+    /// Whether `DROP` has started. It stops the view before it deletes anything.
+    pub is_dropped: bool,
+}
+
+impl Definition {
+    /// The kind of object, as statements name it.
+    pub fn kind(&self) -> &'static str {
+        match &self.view {
+            None => "table",
+            Some(view) if view.is_materialized => "materialized view",
+            Some(_) => "stream",
+        }
+    }
+}
+
+pub(crate) async fn read(context: &StatementContext) -> Result<Definitions> {
+    read_table(context, TOPIC).await
+}
+
+/// Stores or deletes a definition.
+pub async fn write(
+    context: &StatementContext,
+    name: &str,
+    definition: Option<&Definition>,
+) -> Result<()> {
+    write_entry(context, TOPIC, name, definition).await
+}
+
+/// Reads the latest JSON value of each key in a small compacted topic, which need not exist.
+pub async fn read_table<T: DeserializeOwned>(
+    context: &StatementContext,
+    topic: &str,
+) -> Result<BTreeMap<String, T>> {
+    let snapshot = match context.offsets_now(topic).await {
+        Err(error) if error.kind == ErrorKind::UnknownTable => return Ok(BTreeMap::new()),
+        snapshot => snapshot?,
+    };
+    let mut latest: BTreeMap<String, Option<Bytes>> = BTreeMap::new();
+    for range in snapshot.ranges {
+        let mut reader = RangeReader::new(context.client(), range);
+        while let Some(records) = reader.next().await? {
+            for record in records {
+                let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
+                latest.insert(key, record.value);
+            }
+        }
+    }
+    let parse = |(key, value): (String, Bytes)| match serde_json::from_slice(&value) {
+        Ok(parsed) => Ok((key, parsed)),
+        Err(error) => Err(ErrorKind::Data
+            .error(format!("the record with key {key} in topic {topic} is invalid: {error}"))
+            .with_hint(
+                "upgrade keld-sql if a newer version wrote it, or write a tombstone for that key",
+            )),
+    };
+    latest.into_iter().filter_map(|(key, value)| Some((key, value?))).map(parse).collect()
+}
+
+/// Writes a JSON value or a tombstone to a compacted topic, which it creates if necessary.
+pub async fn write_entry<T: Serialize>(
+    context: &StatementContext,
+    topic: &str,
+    key: &str,
+    value: Option<&T>,
+) -> Result<()> {
+    let name = TopicName::new(topic);
+    if context.describe(topic).await?.is_none() {
+        // Small segments let compaction keep the topic short, because statements read all of it.
+        let new = NewTopic::new(name.clone())
+            .with_partitions(1)
+            .with_config("cleanup.policy", "compact")
+            .with_config("segment.bytes", "1048576");
+        match create_topic(context, new).await {
+            Err(error) if error.kind == ErrorKind::AlreadyExists => {}
+            created => drop(created?),
+        }
+    }
+    let json = value.map(serde_json::to_vec).transpose();
+    let value = json.map_err(|error| ErrorKind::Invalid.error(error.to_string()))?.map(Bytes::from);
+    let record = ProducerRecord { value, ..ProducerRecord::new(name, "").with_key(key.to_owned()) };
+    let config = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() };
+    let producer = Producer::new(context.client(), config)?;
+    producer.send(record).await?.await?;
+    Ok(producer.close(context.client().config().request_timeout).await?)
+}
+
+/// Creates a topic, and returns its ID.
+pub async fn create_topic(context: &StatementContext, topic: NewTopic) -> Result<String> {
+    let name = topic.name.clone();
+    let what = format!("creating topic {name}");
+    match context.admin().create_topics(&[topic], false).await?.remove(&name) {
+        Some(Ok(created)) => {
+            // Waits until the broker that answers this client knows the topic.
+            context.client().topic(&name, false).await?;
+            Ok(created.id.to_string())
+        }
+        Some(Err(error)) if error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {
+            Err(ErrorKind::AlreadyExists.error(format!("topic {name} already exists")))
+        }
+        Some(Err(error)) => Err(ClientError::Api { what, error }.into()),
+        None => Err(ErrorKind::Cluster.error(format!("{what}: no response"))),
+    }
+}

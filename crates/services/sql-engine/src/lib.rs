@@ -1,0 +1,30 @@
+//! SQL queries on topics. Apache DataFusion plans and runs them; this crate supplies the tables.
+//!
+//! A [`Session`] takes a parsed [`Statement`](statement::Statement). Each statement reads the
+//! cluster through its own [`StatementContext`], which fixes the end offsets of every topic that it
+//! names. See `docs/design/sql.md`.
+
+mod catalog;
+mod context;
+pub mod decode;
+pub mod definitions;
+mod error;
+pub mod json_rows;
+mod postgres_catalog;
+mod rewrite;
+mod scan;
+mod session;
+mod settings;
+pub mod statement;
+pub mod table;
+pub mod types;
+pub mod windows;
+
+pub use context::{OffsetRange, Progress, StatementContext, TopicSnapshot};
+pub use error::{ErrorKind, Result, SqlError};
+pub use scan::RangeReader;
+pub use session::{Engine, Planned, Rows, Session};
+pub use settings::{SERVER_VERSION, Settings};
+
+/// The stack size that threads need to plan a statement within the limits of [`statement`].
+pub const STACK_BYTES: usize = 64 << 20;

@@ -1,0 +1,119 @@
+//! Serves `pg_catalog` and `information_schema`, through which PostgreSQL clients list tables.
+//!
+//! `datafusion-pg-catalog` rewrites these queries in ways that would change the result of others,
+//! so they have their own parser and context, in which topics can be described but not read.
+
+use std::sync::{Arc, LazyLock};
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{ScalarValue, exec_err};
+use datafusion::logical_expr::{ColumnarValue, Volatility, create_udf};
+use datafusion::prelude::SessionContext;
+use datafusion::sql::sqlparser::ast;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use datafusion_pg_catalog::pg_catalog::PG_CATALOG_TABLES;
+use datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
+use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
+use futures_util::{StreamExt as _, stream};
+
+use crate::session::DATABASE;
+use crate::statement::Name;
+use crate::table::{TableSpec, Tables};
+use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catalog};
+
+/// Functions that only the catalog's context has.
+const FUNCTIONS: &[&str] =
+    &["current_database", "current_schema", "current_schemas", "current_setting", "version"];
+
+/// The functions that are called without parentheses.
+const VARIABLES: &[&str] = &["current_catalog", "current_schema", "current_user", "session_user"];
+
+/// The number of topics that are sampled at a time to list their columns.
+const SAMPLES_IN_FLIGHT: usize = 8;
+
+static PARSER: LazyLock<PostgresCompatibilityParser> =
+    LazyLock::new(PostgresCompatibilityParser::new);
+
+/// Whether a statement names a table or a function of the system catalog.
+pub(crate) fn is_named(tokens: &[TokenWithSpan]) -> bool {
+    let followers = tokens.iter().skip(1).map(|it| &it.token).chain([&Token::EOF]);
+    tokens.iter().zip(followers).any(|(it, next)| {
+        let Token::Word(word) = &it.token else { return false };
+        let name = word.value.to_lowercase();
+        match next {
+            Token::Period => name == "pg_catalog" || name == "information_schema",
+            _ if word.quote_style.is_some() => false,
+            Token::LParen => FUNCTIONS.contains(&name.as_str()) || name.starts_with("pg_"),
+            _ => VARIABLES.contains(&name.as_str()) || PG_CATALOG_TABLES.contains(&name.as_str()),
+        }
+    })
+}
+
+pub(crate) fn parse(text: &str) -> Result<ast::Statement> {
+    PARSER.parse(text)?.pop().ok_or_else(|| ErrorKind::Syntax.error("expected one query"))
+}
+
+pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
+    datafusion_pg_catalog::setup_pg_catalog(context, DATABASE, EmptyContextProvider)
+        .map_err(|error| *error)?;
+    let version = format!("PostgreSQL {SERVER_VERSION} (Keld {})", env!("CARGO_PKG_VERSION"));
+    for (name, value) in
+        [("version", version.as_str()), ("session_user", user), ("current_catalog", DATABASE)]
+    {
+        let value = ScalarValue::from(value);
+        let constant =
+            Arc::new(move |_: &[ColumnarValue]| Ok(ColumnarValue::Scalar(value.clone())));
+        context.register_udf(create_udf(
+            name,
+            Vec::new(),
+            DataType::Utf8,
+            Volatility::Stable,
+            constant,
+        ));
+    }
+    Ok(())
+}
+
+/// Makes `current_setting()` return the values of `settings`.
+pub(crate) fn update_settings(context: &SessionContext, settings: Settings) {
+    let lookup = Arc::new(move |arguments: &[ColumnarValue]| match arguments {
+        [ColumnarValue::Scalar(ScalarValue::Utf8(Some(name)))] => {
+            Ok(ColumnarValue::Scalar(settings.show(&name.to_lowercase())?.into()))
+        }
+        _ => exec_err!("current_setting() needs the name of a setting"),
+    });
+    let text = DataType::Utf8;
+    context.register_udf(create_udf(
+        "current_setting",
+        vec![text.clone()],
+        text,
+        Volatility::Stable,
+        lookup,
+    ));
+}
+
+/// The tables that the catalog query `text` can see. Topics are sampled only if it lists columns.
+pub(crate) async fn tables(context: &StatementContext, text: &str) -> Result<Tables> {
+    let text = text.to_lowercase();
+    let lists_columns = text.contains("pg_attribute") || text.contains("columns");
+    let describe = |name: String| async move {
+        let unsampled =
+            || TableSpec { name: name.clone(), topic: name.clone(), ..TableSpec::default() };
+        let table = if lists_columns {
+            match catalog::resolve(context, &Name::exact(&name), false).await {
+                // The user may describe the topic but not read it, or it has been deleted.
+                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::UnknownTable) => {
+                    unsampled()
+                }
+                table => table?,
+            }
+        } else {
+            unsampled()
+        };
+        Ok((name, Arc::new(table)))
+    };
+    let names = catalog::list(context).await?.into_keys();
+    let tables: Vec<Result<_>> =
+        stream::iter(names).map(describe).buffered(SAMPLES_IN_FLIGHT).collect().await;
+    tables.into_iter().collect()
+}

@@ -1,0 +1,152 @@
+//! Recognizes the relations of a `FROM` clause: names, `latest()`, `TUMBLE` and `HOP`.
+
+use datafusion::sql::sqlparser::ast::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Interval, TableFactor,
+};
+
+use crate::statement::Name;
+use crate::windows::{HOP_STARTS, OVERLAP_MAX, TUMBLE_START, interval_ms};
+use crate::{ErrorKind, Result, SqlError};
+
+/// A table or a common table expression, as a query names it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct TableReference {
+    pub(crate) name: Name,
+    pub(crate) is_latest: bool,
+}
+
+/// A relation that reads one table.
+pub(super) struct Relation {
+    pub(super) table: TableReference,
+    /// The alias, or the last part of the name.
+    pub(super) qualifier: Ident,
+    pub(super) window: Option<Window>,
+}
+
+/// The arguments of `TUMBLE` or `HOP`.
+pub(super) struct Window {
+    pub(super) time: Expr,
+    slide_ms: Option<i64>,
+    size_ms: i64,
+}
+
+impl TableReference {
+    /// The key of the table in `Tables`, and its name in the plan.
+    pub(crate) fn key(&self) -> String {
+        if self.is_latest { format!("latest({})", self.name) } else { self.name.text.clone() }
+    }
+}
+
+impl Relation {
+    /// Returns `None` for a subquery, or for a table function such as `generate_series`.
+    pub(super) fn of(factor: &TableFactor) -> Result<Option<Self>> {
+        let TableFactor::Table { name, alias, args, sample, version, partitions, .. } = factor
+        else {
+            return Ok(None);
+        };
+        if sample.is_some() || version.is_some() || !partitions.is_empty() {
+            return Err(ErrorKind::Unsupported
+                .error(format!("this table clause is not supported: {factor}")));
+        }
+        let parts: Vec<Ident> = name.0.iter().filter_map(|part| part.as_ident().cloned()).collect();
+        let function = name.to_string().to_lowercase();
+        let arguments = args.as_ref().map(|args| expressions(&args.args));
+        let ((parts, is_latest), window) = match (function.as_str(), arguments.as_deref()) {
+            (_, None) => ((parts, false), None),
+            ("latest", Some([Some(table)])) => ((table_name(table)?, true), None),
+            ("tumble", Some([Some(table), Some(time), Some(size)])) => {
+                (source(table)?, Some(Window::new(time, None, size)?))
+            }
+            ("hop", Some([Some(table), Some(time), Some(slide), Some(size)])) => {
+                (source(table)?, Some(Window::new(time, Some(slide), size)?))
+            }
+            ("latest" | "tumble" | "hop", _) => return Err(usage(factor)),
+            _ => return Ok(None),
+        };
+        let qualifier = alias.as_ref().map(|alias| &alias.name).or(parts.last());
+        let qualifier = qualifier.cloned().ok_or_else(|| usage(factor))?;
+        Ok(Some(Self {
+            table: TableReference { name: Name::of_table(&parts), is_latest },
+            qualifier,
+            window,
+        }))
+    }
+}
+
+impl Window {
+    fn new(time: &Expr, slide: Option<&Expr>, size: &Expr) -> Result<Self> {
+        let (slide_ms, size_ms) = (slide.map(duration).transpose()?, duration(size)?);
+        if slide_ms.is_some_and(|slide_ms| !(slide_ms..=slide_ms * OVERLAP_MAX).contains(&size_ms))
+        {
+            return Err(ErrorKind::Invalid
+                .error(format!(
+                    "the size of a hopping window must be 1 to {OVERLAP_MAX} times its slide"
+                ))
+                .with_hint("the slide comes first: HOP(table, time, slide, size)"));
+        }
+        Ok(Self { time: time.clone(), slide_ms, size_ms })
+    }
+
+    /// The query that adds `window_start` and `window_end` to the rows of `table`.
+    pub(super) fn query(&self, table: &Ident) -> String {
+        let Self { time, slide_ms, size_ms } = self;
+        let start = match slide_ms {
+            None => format!("{TUMBLE_START}({time}, {size_ms})"),
+            Some(slide_ms) => format!("unnest({HOP_STARTS}({time}, {slide_ms}, {size_ms}))"),
+        };
+        format!(
+            "SELECT *, window_start + INTERVAL '{size_ms} milliseconds' AS window_end \
+             FROM (SELECT *, {start} AS window_start FROM {table})"
+        )
+    }
+}
+
+fn expressions(arguments: &[FunctionArg]) -> Vec<Option<&Expr>> {
+    let expressions = arguments.iter().map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
+        _ => None,
+    });
+    expressions.collect()
+}
+
+/// The first argument of a window function, and whether it is inside `latest()`.
+fn source(expr: &Expr) -> Result<(Vec<Ident>, bool)> {
+    if let Expr::Function(function) = expr
+        && function.name.to_string().eq_ignore_ascii_case("latest")
+        && let FunctionArguments::List(list) = &function.args
+        && let [Some(table)] = expressions(&list.args)[..]
+    {
+        return Ok((table_name(table)?, true));
+    }
+    Ok((table_name(expr)?, false))
+}
+
+fn table_name(expr: &Expr) -> Result<Vec<Ident>> {
+    match expr {
+        Expr::Identifier(name) => Ok(vec![name.clone()]),
+        Expr::CompoundIdentifier(parts) => Ok(parts.clone()),
+        Expr::Value(value) => match value.value.clone().into_string() {
+            Some(text) => Ok(vec![Ident::with_quote('"', text)]),
+            None => Err(usage(expr)),
+        },
+        _ => Err(usage(expr)),
+    }
+}
+
+fn duration(expr: &Expr) -> Result<i64> {
+    let Expr::Interval(Interval { value, leading_field, last_field: None, .. }) = expr else {
+        return Err(usage(expr));
+    };
+    let unit = leading_field.as_ref().map(ToString::to_string).unwrap_or_default();
+    match interval_ms(format!("{} {unit}", value.to_string().trim_matches('\'')).trim_end())? {
+        0 => Err(ErrorKind::Invalid.error("the size and the slide of a window must be positive")),
+        millis => Ok(millis),
+    }
+}
+
+fn usage(part: &dyn std::fmt::Display) -> SqlError {
+    ErrorKind::Invalid.error(format!("invalid table function or argument: {part}")).with_hint(
+        "write latest(table), TUMBLE(table, _time, INTERVAL '1 minute') or HOP(table, _time, slide, \
+         size). A name with a dash needs double quotes",
+    )
+}

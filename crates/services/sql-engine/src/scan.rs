@@ -1,0 +1,340 @@
+//! The execution plan that reads a topic.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::statistics::StatisticsArgs;
+use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+};
+use keld_record::Record;
+use tokio::sync::mpsc::Sender;
+
+use crate::decode::RecordDecoder;
+use crate::table::{RowSource, TableSpec};
+use crate::{ErrorKind, OffsetRange, Progress, Result, StatementContext};
+
+mod latest;
+mod pushdown;
+mod range_reader;
+
+pub use range_reader::RangeReader;
+
+type PlanResult<T> = datafusion::error::Result<T>;
+
+const BATCH_ROWS: usize = 8192;
+const BATCH_BYTES: usize = 8 << 20;
+
+/// A partition with fewer offsets is read by one thread, and so in order.
+const SPLIT_OFFSETS_MIN: u64 = 100_000;
+
+/// The most ranges that `EXPLAIN` lists.
+const EXPLAINED_RANGES_MAX: usize = 32;
+
+/// Reads offset ranges of a topic, with one output stream per thread.
+#[derive(Debug)]
+pub(crate) struct TopicScan {
+    scan: Arc<Scan>,
+    /// The ranges of each output stream.
+    streams: Vec<Vec<OffsetRange>>,
+    properties: Arc<PlanProperties>,
+}
+
+/// The part of a [`TopicScan`] that its streams share.
+#[derive(Debug)]
+struct Scan {
+    context: Arc<StatementContext>,
+    table: Arc<TableSpec>,
+    projection: Vec<usize>,
+    limit: Option<usize>,
+}
+
+/// A [`RangeReader`] that reports its progress and loads the schemas of its records.
+struct TrackedReader<'s> {
+    scan: &'s Scan,
+    reader: RangeReader,
+}
+
+/// Decodes records, and sends them on in batches.
+struct BatchWriter<'s> {
+    scan: &'s Scan,
+    decoder: RecordDecoder,
+    out: Sender<PlanResult<RecordBatch>>,
+    bytes: usize,
+    rows_left: usize,
+}
+
+impl TopicScan {
+    pub(crate) async fn plan(
+        context: &Arc<StatementContext>,
+        table: &Arc<TableSpec>,
+        projection: Vec<usize>,
+        filters: &[Expr],
+        limit: Option<usize>,
+        threads: usize,
+    ) -> Result<Self> {
+        let snapshot = context.snapshot(&table.topic).await?;
+        let (filters, limit) =
+            if context.settings().disable_pushdown { (&[][..], None) } else { (filters, limit) };
+        let streams = match table.rows {
+            RowSource::Records => {
+                let ranges =
+                    pushdown::narrow(context, &table.topic, &snapshot.ranges, filters).await?;
+                distribute(ranges, if limit.is_some() { 1 } else { threads })
+            }
+            RowSource::Latest | RowSource::View => vec![snapshot.ranges.clone()],
+        };
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(Arc::new(table.schema().project(&projection)?)),
+            Partitioning::UnknownPartitioning(streams.len()),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        ));
+        let scan =
+            Scan { context: Arc::clone(context), table: Arc::clone(table), projection, limit };
+        Progress::add(&context.progress().offsets, offsets(streams.iter().flatten()));
+        Ok(Self { scan: Arc::new(scan), streams, properties })
+    }
+}
+
+fn offsets<'r>(ranges: impl IntoIterator<Item = &'r OffsetRange>) -> u64 {
+    ranges.into_iter().map(OffsetRange::offsets).sum()
+}
+
+/// Divides `ranges` into at most `threads` lists with about the same number of offsets.
+fn distribute(ranges: Vec<OffsetRange>, threads: usize) -> Vec<Vec<OffsetRange>> {
+    let share = offsets(&ranges).div_ceil(threads as u64).max(1);
+    let (mut streams, mut filled) = (vec![Vec::new()], 0);
+    for mut range in ranges {
+        while range.offsets() > 0 {
+            if filled >= share {
+                streams.push(Vec::new());
+                filled = 0;
+            }
+            let room = if range.offsets() < SPLIT_OFFSETS_MIN { u64::MAX } else { share - filled };
+            let end = range.end.min(range.start.saturating_add_unsigned(room));
+            let part = OffsetRange { end, ..range.clone() };
+            (filled, range.start) = (filled + part.offsets(), end);
+            let last = streams.len() - 1;
+            streams[last].push(part);
+        }
+    }
+    streams
+}
+
+impl Scan {
+    async fn run(
+        &self,
+        ranges: &[OffsetRange],
+        out: Sender<PlanResult<RecordBatch>>,
+        memory: MemoryReservation,
+    ) -> Result<()> {
+        let all: Vec<usize> = (0..self.table.schema().fields().len()).collect();
+        let decoded =
+            if self.context.settings().disable_pushdown { &all } else { &self.projection };
+        let decoder = RecordDecoder::new(&self.table, decoded, self.context.schemas())?;
+        let rows_left = self.limit.unwrap_or(usize::MAX);
+        let mut writer = BatchWriter { scan: self, decoder, out, bytes: 0, rows_left };
+        if self.table.rows == RowSource::Records {
+            for range in ranges {
+                let mut reader = TrackedReader::new(self, range);
+                while writer.rows_left > 0
+                    && let Some(records) = reader.next().await?
+                {
+                    for record in &records {
+                        if writer.push(range, record)? {
+                            writer.flush().await?;
+                        }
+                    }
+                }
+            }
+        } else {
+            for (index, record) in
+                latest::newest_records(self, ranges, &writer.decoder, &memory).await?
+            {
+                if writer.push(&ranges[index], &record)? {
+                    writer.flush().await?;
+                }
+            }
+        }
+        self.check_topic_id().await?;
+        writer.flush().await
+    }
+
+    /// Fetch requests name the topic, so they would continue in a recreated one.
+    async fn check_topic_id(&self) -> Result<()> {
+        let topic = &self.table.topic;
+        let now = self.context.describe(topic).await?.map(|described| described.id);
+        if now == Some(self.context.snapshot(topic).await?.id) {
+            return Ok(());
+        }
+        Err(ErrorKind::Cluster.error(format!("topic {topic} was deleted while the query ran")))
+    }
+}
+
+impl<'s> TrackedReader<'s> {
+    fn new(scan: &'s Scan, range: &OffsetRange) -> Self {
+        Self { scan, reader: RangeReader::new(scan.context.client(), range.clone()) }
+    }
+
+    async fn next(&mut self) -> Result<Option<Vec<Record>>> {
+        let Scan { context, table, .. } = self.scan;
+        let (remaining, bytes) = (self.reader.remaining(), self.reader.bytes);
+        let records = self.reader.next().await?;
+        Progress::add(&context.progress().offsets_read, remaining - self.reader.remaining());
+        Progress::add(&context.progress().bytes, self.reader.bytes - bytes);
+        let data = records.iter().flatten().flat_map(|record| table.registry_data(record));
+        let missing = context.schemas().missing(data);
+        context.schemas().load(missing).await?;
+        Ok(records)
+    }
+}
+
+impl BatchWriter<'_> {
+    /// Returns whether the batch is full.
+    fn push(&mut self, range: &OffsetRange, record: &Record) -> Result<bool> {
+        if self.rows_left == 0 {
+            return Ok(false);
+        }
+        match self.decoder.push(range.partition.partition.get(), record) {
+            Ok(is_row) => self.rows_left -= usize::from(is_row),
+            Err(reason) => {
+                self.scan.context.bad_record(&range.partition, record.offset.get(), &reason)?
+            }
+        }
+        self.bytes += range_reader::size(record);
+        Ok(self.decoder.rows() >= BATCH_ROWS || self.bytes >= BATCH_BYTES)
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        let Scan { context, table, projection, .. } = self.scan;
+        for field in self.decoder.unknown_fields() {
+            context.progress().notice(format!(
+                "records of topic {} have the field {field}, which the sample did not have. Declare \
+                 it with CREATE TABLE, or read it from _value",
+                table.topic
+            ));
+        }
+        let mut batch = self.decoder.finish()?;
+        if context.settings().disable_pushdown {
+            batch = batch.project(projection)?;
+        }
+        self.bytes = 0;
+        if batch.num_rows() > 0 && self.out.send(Ok(batch)).await.is_err() {
+            // The query needs no more rows.
+            self.rows_left = 0;
+        }
+        Ok(())
+    }
+}
+
+impl DisplayAs for TopicScan {
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Scan { table, limit, .. } = &*self.scan;
+        let ranges = || self.streams.iter().flatten();
+        let range =
+            |it: &OffsetRange| format!("{}:{}..{}", it.partition.partition, it.start, it.end);
+        let mut listed: Vec<String> = ranges().take(EXPLAINED_RANGES_MAX).map(range).collect();
+        listed.extend(ranges().nth(EXPLAINED_RANGES_MAX).map(|_| "…".to_owned()));
+        let schema = self.schema();
+        let columns: Vec<&str> = schema.fields().iter().map(|it| it.name().as_str()).collect();
+        let mut parts = vec![
+            format!("topic={}", table.topic),
+            format!("offsets={}", offsets(ranges())),
+            format!("ranges=[{}]", listed.join(", ")),
+            format!("columns=[{}]", columns.join(", ")),
+        ];
+        parts.extend((table.rows != RowSource::Records).then(|| "rows=latest".to_owned()));
+        parts.extend(limit.map(|limit| format!("limit={limit}")));
+        match format {
+            DisplayFormatType::TreeRender => f.write_str(&parts.join("\n")),
+            _ => write!(f, "TopicScan: {}", parts.join(", ")),
+        }
+    }
+}
+
+impl ExecutionPlan for TopicScan {
+    fn name(&self) -> &'static str {
+        "TopicScan"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> PlanResult<TreeNodeRecursion>,
+    ) -> PlanResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> PlanResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(
+        &self,
+        stream: usize,
+        task: Arc<TaskContext>,
+    ) -> PlanResult<SendableRecordBatchStream> {
+        let (scan, ranges) = (Arc::clone(&self.scan), self.streams[stream].clone());
+        let memory = MemoryConsumer::new("latest").register(task.memory_pool());
+        let mut builder = RecordBatchReceiverStreamBuilder::new(self.schema(), 1);
+        let out = builder.tx();
+        // Dropping the stream aborts the task, and with it the reading.
+        builder.spawn(async move { Ok(scan.run(&ranges, out, memory).await?) });
+        Ok(builder.build())
+    }
+
+    /// Estimates the size, from which DataFusion chooses the build side of a join.
+    fn statistics_from_inputs(
+        &self,
+        _inputs: &[Arc<Statistics>],
+        arguments: &StatisticsArgs,
+    ) -> PlanResult<Arc<Statistics>> {
+        let rows = match arguments.partition() {
+            Some(stream) => offsets(&self.streams[stream]),
+            None => offsets(self.streams.iter().flatten()),
+        };
+        let rows = Precision::Inexact(usize::try_from(rows).unwrap_or(usize::MAX));
+        Ok(Arc::new(Statistics::new_unknown(&self.schema()).with_num_rows(rows)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_client::{PartitionIndex, TopicName, TopicPartition};
+
+    use super::*;
+
+    #[test]
+    fn only_large_partitions_are_split_between_threads() {
+        let range = |index, end| OffsetRange {
+            partition: TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index)),
+            start: 0,
+            end,
+        };
+        let sizes = |ranges| distribute(ranges, 2).iter().map(offsets).collect::<Vec<_>>();
+        assert_eq!(sizes(vec![range(0, 1_000_001)]), [500_001, 500_000]);
+        assert_eq!(sizes(vec![range(0, 900), range(1, 100), range(2, 50)]), [900, 150]);
+        assert_eq!(sizes(Vec::new()), [0]);
+    }
+}

@@ -1,0 +1,85 @@
+//! Finds the newest record of each key.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::time::Duration;
+
+use bytes::Bytes;
+use datafusion::execution::memory_pool::MemoryReservation;
+use keld_record::{Header, Record};
+
+use super::range_reader::size;
+use super::{Scan, TrackedReader};
+use crate::decode::RecordDecoder;
+use crate::table::NO_KEY;
+use crate::{OffsetRange, Result};
+
+/// The memory of a map entry and its allocations, besides the record's data.
+const ENTRY_BYTES: usize = 256;
+
+/// Compaction can remove a record in favor of one that was written after the scan began, which
+/// would hide the key. So a pass that took longer than this is followed by one over the new records.
+const SLOW_PASS: Duration = Duration::from_secs(1);
+const PASSES_MAX: usize = 4;
+
+/// Returns the newest record of each key with the index of its range, in the order of the log.
+///
+/// Within a partition the highest offset is the newest. If a key is in several partitions, the
+/// highest timestamp decides between their newest records, and then the highest partition.
+pub(super) async fn newest_records(
+    scan: &Scan,
+    ranges: &[OffsetRange],
+    decoder: &RecordDecoder,
+    memory: &MemoryReservation,
+) -> Result<Vec<(usize, Record)>> {
+    let clock = &*scan.context.client().env().clock;
+    let mut partitions: Vec<HashMap<String, Record>> = vec![HashMap::new(); ranges.len()];
+    let mut pass = ranges.to_vec();
+    for _ in 0..PASSES_MAX {
+        let slow_at = clock.monotonic() + SLOW_PASS;
+        for (range, newest) in pass.iter().zip(&mut partitions) {
+            let mut reader = TrackedReader::new(scan, range);
+            while let Some(records) = reader.next().await? {
+                let (mut added, mut freed) = (0, 0);
+                for record in records {
+                    let Some(key) = decoder.key(&record) else {
+                        scan.context.bad_record(&range.partition, record.offset.get(), NO_KEY)?;
+                        continue;
+                    };
+                    added += size(&record) + ENTRY_BYTES;
+                    let replaced = newest.insert(key.into_owned(), detached(&record));
+                    freed += replaced.map_or(0, |old| size(&old) + ENTRY_BYTES);
+                }
+                memory.try_resize(memory.size() + added - freed)?;
+            }
+        }
+        if clock.monotonic() < slow_at {
+            break;
+        }
+        let now = scan.context.offsets_now(&scan.table.topic).await?;
+        for (range, now) in pass.iter_mut().zip(now.ranges) {
+            (range.start, range.end) = (range.end, range.end.max(now.end));
+        }
+    }
+    let mut newest: HashMap<String, (usize, Record)> = HashMap::new();
+    for (index, records) in partitions.into_iter().enumerate() {
+        for (key, record) in records {
+            match newest.entry(key) {
+                Entry::Occupied(known) if known.get().1.timestamp > record.timestamp => {}
+                entry => drop(entry.insert_entry((index, record))),
+            }
+        }
+    }
+    let mut records: Vec<_> = newest.into_values().collect();
+    records.sort_unstable_by_key(|(index, record)| (*index, record.offset));
+    Ok(records)
+}
+
+/// Copies a record, so that it does not keep its whole Fetch response in memory.
+fn detached(record: &Record) -> Record {
+    let copy = |bytes: &Option<Bytes>| bytes.as_deref().map(Bytes::copy_from_slice);
+    let header =
+        |it: &Header| Header { key: Bytes::copy_from_slice(&it.key), value: copy(&it.value) };
+    let headers = record.headers.iter().map(header).collect();
+    Record { key: copy(&record.key), value: copy(&record.value), headers, ..*record }
+}

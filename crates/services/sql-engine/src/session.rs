@@ -1,0 +1,270 @@
+//! Plans and runs the statements of one user.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _};
+use datafusion::execution::context::SQLOptions;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::execute_stream;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::prelude::{SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement as PlannerStatement;
+use futures_util::future::try_join_all;
+use futures_util::{TryStreamExt as _, stream};
+use keld_client::Client;
+
+use crate::rewrite::{References, TableReference};
+use crate::statement::{CreateTable, Name, Query};
+use crate::table::{Tables, TopicTable};
+use crate::types::UTC;
+use crate::{
+    ErrorKind, Progress, Result, Settings, StatementContext, catalog, postgres_catalog, windows,
+};
+
+pub(crate) const DATABASE: &str = "keld";
+pub(crate) const SCHEMA: &str = "public";
+
+/// The memory pool and the temporary files that the sessions of a process share.
+#[derive(Clone, Debug)]
+pub struct Engine {
+    runtime: Arc<RuntimeEnv>,
+}
+
+/// The settings and the credentials of one user. It runs one statement at a time.
+pub struct Session {
+    /// The values of `SET`.
+    pub settings: Settings,
+    engine: Engine,
+    client: Client,
+    user: String,
+    topics: SessionContext,
+    /// The context for the system catalog, which is built on first use. It assigns the object IDs.
+    system_catalog: Option<SessionContext>,
+}
+
+/// A query's logical plan.
+pub struct Planned {
+    /// The plan before optimization. It may have parameters.
+    pub plan: LogicalPlan,
+    /// The tables that it reads.
+    pub tables: Tables,
+    /// The functions and the configuration with which it was planned.
+    pub state: SessionState,
+}
+
+/// The result of a statement. Dropping it stops the reading.
+pub struct Rows {
+    batches: SendableRecordBatchStream,
+    context: Arc<StatementContext>,
+}
+
+impl Engine {
+    /// Creates an engine whose sorts, joins and aggregations share `memory_bytes`.
+    pub fn new(memory_bytes: usize) -> Result<Self> {
+        Ok(Self {
+            runtime: RuntimeEnvBuilder::new().with_memory_limit(memory_bytes, 1.0).build_arc()?,
+        })
+    }
+
+    /// Starts a session that reads the cluster as `client` does. `user` is only displayed.
+    pub fn session(&self, client: Client, user: &str, settings: Settings) -> Result<Session> {
+        let topics = self.context(false)?;
+        Ok(Session {
+            settings,
+            engine: self.clone(),
+            client,
+            user: user.to_owned(),
+            topics,
+            system_catalog: None,
+        })
+    }
+
+    fn context(&self, has_information_schema: bool) -> Result<SessionContext> {
+        let mut config = SessionConfig::new()
+            .with_default_catalog_and_schema(DATABASE, SCHEMA)
+            .with_information_schema(has_information_schema)
+            // Scans are already parallel, and this keeps the order of a single partition.
+            .with_round_robin_repartition(false);
+        let options = config.options_mut();
+        options.execution.time_zone = Some(UTC.to_owned());
+        options.sql_parser.map_string_types_to_utf8view = false;
+        options.explain.physical_plan_only = true;
+        let mut context = SessionContext::new_with_config_rt(config, Arc::clone(&self.runtime));
+        datafusion_functions_json::register_all(&mut context)?;
+        windows::functions().into_iter().for_each(|function| context.register_udf(function));
+        Ok(context)
+    }
+}
+
+impl Session {
+    /// Starts a statement.
+    pub fn begin(&self) -> Arc<StatementContext> {
+        StatementContext::new(&self.client, self.settings.clone())
+    }
+
+    /// Plans a query. Tables in `known` keep the types that they have there.
+    pub async fn plan(
+        &mut self,
+        context: &Arc<StatementContext>,
+        query: &Query,
+        known: &Tables,
+    ) -> Result<Planned> {
+        let mut syntax = query.syntax.clone();
+        let (planner, tables) = if query.is_catalog {
+            References::of(&mut syntax)?;
+            (self.system_catalog()?, postgres_catalog::tables(context, &query.text).await?)
+        } else {
+            let references = References::of(&mut syntax)?;
+            let resolving: Vec<_> =
+                references.tables().into_iter().map(|it| resolve(context, it, known)).collect();
+            let tables: Tables = try_join_all(resolving).await?.into_iter().collect();
+            references.rewrite(&mut syntax, &tables)?;
+            (self.topics.clone(), tables)
+        };
+        let schema = MemorySchemaProvider::new();
+        for (name, spec) in &tables {
+            let reader = (!query.is_catalog).then(|| Arc::clone(context));
+            schema.register_table(
+                name.clone(),
+                Arc::new(TopicTable::new(Arc::clone(spec), reader)),
+            )?;
+        }
+        let database =
+            planner.catalog(DATABASE).ok_or_else(|| ErrorKind::Invalid.error("no database"))?;
+        database.register_schema(SCHEMA, Arc::new(schema))?;
+        let state = planner.state();
+        let plan = state.statement_to_plan(PlannerStatement::Statement(syntax)).await;
+        if !query.is_catalog {
+            // An idle session must not keep the statement's connections open.
+            database.register_schema(SCHEMA, Arc::new(MemorySchemaProvider::new()))?;
+        }
+        let plan = plan?;
+        let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
+        read_only.with_allow_statements(false).verify_plan(&plan)?;
+        Ok(Planned { plan: json_as_text(plan)?, tables, state })
+    }
+
+    /// Runs `SHOW TABLES`.
+    pub async fn show_tables(context: &Arc<StatementContext>) -> Result<Rows> {
+        let tables = catalog::list(context).await?.into_iter();
+        Rows::of_texts(
+            context,
+            ["name", "kind"],
+            tables.map(|(name, kind)| [name, kind.to_owned()]).collect(),
+        )
+    }
+
+    /// Runs `DESCRIBE`.
+    pub async fn describe(
+        context: &Arc<StatementContext>,
+        name: &Name,
+        is_latest: bool,
+    ) -> Result<Rows> {
+        let columns = catalog::resolve(context, name, is_latest).await?.sql_columns().into_iter();
+        Rows::of_texts(
+            context,
+            ["column", "type"],
+            columns.map(|it| [it.name, it.column_type.to_string()]).collect(),
+        )
+    }
+
+    /// Runs `CREATE TABLE`.
+    pub async fn create_table(context: &StatementContext, create: &CreateTable) -> Result<()> {
+        catalog::declare(context, create).await
+    }
+
+    fn system_catalog(&mut self) -> Result<SessionContext> {
+        let context = match self.system_catalog.take() {
+            Some(context) => context,
+            None => {
+                let context = self.engine.context(true)?;
+                postgres_catalog::install(&context, &self.user)?;
+                context
+            }
+        };
+        postgres_catalog::update_settings(&context, self.settings.clone());
+        Ok(self.system_catalog.insert(context).clone())
+    }
+}
+
+async fn resolve(
+    context: &StatementContext,
+    table: &TableReference,
+    known: &Tables,
+) -> Result<(String, Arc<crate::table::TableSpec>)> {
+    let spec = match known.get(&table.key()) {
+        Some(spec) => Arc::clone(spec),
+        None => Arc::new(catalog::resolve(context, &table.name, table.is_latest).await?),
+    };
+    Ok((table.key(), spec))
+}
+
+/// Converts the results of `->`, which are Arrow unions, to JSON text.
+fn json_as_text(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_union = |data_type: &DataType| matches!(data_type, DataType::Union(..));
+    if !plan.schema().fields().iter().any(|field| is_union(field.data_type())) {
+        return Ok(plan);
+    }
+    let columns = plan.schema().iter().map(|(qualifier, field)| {
+        let column = Expr::from((qualifier, field));
+        if !is_union(field.data_type()) {
+            return column;
+        }
+        datafusion_functions_json::functions::json_union_to_text(column).alias(field.name())
+    });
+    let columns: Vec<Expr> = columns.collect();
+    Ok(LogicalPlanBuilder::from(plan).project(columns)?.build()?)
+}
+
+impl Planned {
+    /// Starts the query.
+    pub async fn run(self, context: &Arc<StatementContext>) -> Result<Rows> {
+        let physical = self.state.create_physical_plan(&self.plan).await?;
+        Ok(Rows {
+            batches: execute_stream(physical, self.state.task_ctx())?,
+            context: Arc::clone(context),
+        })
+    }
+}
+
+impl Rows {
+    /// A result that is already complete.
+    pub fn of_batch(context: &Arc<StatementContext>, batch: RecordBatch) -> Self {
+        let batches = RecordBatchStreamAdapter::new(batch.schema(), stream::iter([Ok(batch)]));
+        Self { batches: Box::pin(batches), context: Arc::clone(context) }
+    }
+
+    /// A result with only text columns.
+    pub fn of_texts<const N: usize>(
+        context: &Arc<StatementContext>,
+        names: [&str; N],
+        rows: Vec<[String; N]>,
+    ) -> Result<Self> {
+        let column = |index: usize| -> ArrayRef {
+            Arc::new(StringArray::from_iter_values(rows.iter().map(|row| &row[index])))
+        };
+        let columns =
+            names.into_iter().enumerate().map(|(index, name)| (name, column(index), true));
+        Ok(Self::of_batch(context, RecordBatch::try_from_iter_with_nullable(columns)?))
+    }
+
+    /// The columns of the result.
+    pub fn schema(&self) -> SchemaRef {
+        self.batches.schema()
+    }
+
+    /// The statement's counters and warnings.
+    pub fn progress(&self) -> &Arc<Progress> {
+        self.context.progress()
+    }
+
+    /// Returns the next rows, or `None` once the result is complete. It is cancel safe.
+    pub async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        let Self { batches, context } = self;
+        context.within_timeout(async { Ok(batches.try_next().await?) }).await
+    }
+}

@@ -1,0 +1,134 @@
+//! The settings of a session, for `SET` and `SHOW`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::{ErrorKind, Result};
+
+/// The PostgreSQL version that clients are told, from which they choose their catalog queries.
+pub const SERVER_VERSION: &str = "16.0";
+
+/// PostgreSQL settings that drivers read or set, with the only values that Keld implements. `SET`
+/// accepts the value and the listed other spellings.
+const FIXED: &[(&str, &str, &[&str])] = &[
+    ("bytea_output", "hex", &[]),
+    ("client_encoding", "UTF8", &["utf-8", "unicode"]),
+    ("datestyle", "ISO, MDY", &["iso", "iso, ymd"]),
+    ("integer_datetimes", "on", &[]),
+    ("intervalstyle", "postgres", &[]),
+    ("max_identifier_length", "249", &[]),
+    ("search_path", "public", &["$user, public"]),
+    ("server_encoding", "UTF8", &[]),
+    ("server_version", SERVER_VERSION, &[]),
+    ("server_version_num", "160000", &[]),
+    ("standard_conforming_strings", "on", &[]),
+    ("timezone", "UTC", &["etc/utc", "gmt", "z", "+00:00"]),
+    ("transaction_isolation", "read committed", &[]),
+];
+
+/// PostgreSQL settings that cannot change a result. Floats are always printed exactly.
+const INFORMATIONAL: &[&str] = &["application_name", "client_min_messages", "extra_float_digits"];
+
+/// The settings of a session.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// `bad_records = 'skip'`: records that cannot be decoded are counted instead of failing the
+    /// query.
+    pub skip_bad_records: bool,
+    /// `pushdown = off`: scans read and decode everything.
+    pub disable_pushdown: bool,
+    /// The longest run time of a statement. `SET statement_timeout` cannot exceed it.
+    pub timeout_max: Option<Duration>,
+    timeout: Option<Duration>,
+    informational: BTreeMap<String, String>,
+}
+
+impl Settings {
+    /// The run time after which a statement fails.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.timeout.into_iter().chain(self.timeout_max).min()
+    }
+
+    /// Applies `SET name = value`. `None` restores the default.
+    pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
+        let lowercase = value.map(str::to_lowercase);
+        let expected = |what: &str| ErrorKind::Invalid.error(format!("{name} must be {what}"));
+        match (name, lowercase.as_deref()) {
+            ("bad_records", None | Some("fail")) => self.skip_bad_records = false,
+            ("bad_records", Some("skip")) => self.skip_bad_records = true,
+            ("bad_records", _) => return Err(expected("'fail' or 'skip'")),
+            ("pushdown", None | Some("on" | "true")) => self.disable_pushdown = false,
+            ("pushdown", Some("off" | "false")) => self.disable_pushdown = true,
+            ("pushdown", _) => return Err(expected("on or off")),
+            ("statement_timeout", None | Some("0")) => self.timeout = None,
+            ("statement_timeout", Some(text)) => {
+                let millis = text.parse().ok().or_else(|| crate::windows::interval_ms(text).ok());
+                let millis = millis.and_then(|millis| u64::try_from(millis).ok());
+                let timeout = millis.map(Duration::from_millis);
+                let timeout = timeout.ok_or_else(|| expected("milliseconds, or like '30s'"))?;
+                if let Some(max) = self.timeout_max.filter(|max| timeout > *max) {
+                    return Err(expected(&format!("at most --timeout, {} s", max.as_secs())));
+                }
+                self.timeout = Some(timeout).filter(|timeout| !timeout.is_zero());
+            }
+            _ if INFORMATIONAL.contains(&name) => {
+                self.informational.insert(name.to_owned(), value.unwrap_or_default().to_owned());
+            }
+            (_, given) => {
+                let fixed = FIXED.iter().find(|(known, ..)| *known == name);
+                let (_, only, spellings) = fixed.ok_or_else(|| unknown(name))?;
+                let is_same = |it: &str| only.eq_ignore_ascii_case(it) || spellings.contains(&it);
+                if !given.is_none_or(is_same) {
+                    return Err(ErrorKind::Unsupported.error(format!("{name} can only be {only}")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The value that `SHOW name` returns.
+    pub fn show(&self, name: &str) -> Result<String> {
+        Ok(match name {
+            "bad_records" => if self.skip_bad_records { "skip" } else { "fail" }.to_owned(),
+            "pushdown" => if self.disable_pushdown { "off" } else { "on" }.to_owned(),
+            "statement_timeout" => self.timeout().unwrap_or_default().as_millis().to_string(),
+            _ if INFORMATIONAL.contains(&name) => {
+                self.informational.get(name).cloned().unwrap_or_default()
+            }
+            _ => {
+                let fixed = FIXED.iter().find(|(known, ..)| *known == name);
+                fixed.ok_or_else(|| unknown(name))?.1.to_owned()
+            }
+        })
+    }
+}
+
+fn unknown(name: &str) -> crate::SqlError {
+    ErrorKind::Invalid
+        .error(format!("unknown setting {name}"))
+        .with_hint("the settings are bad_records, pushdown and statement_timeout")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_that_would_have_no_effect_is_refused() {
+        let mut settings =
+            Settings { timeout_max: Some(Duration::from_secs(60)), ..Settings::default() };
+        settings.set("timezone", Some("Etc/UTC")).unwrap();
+        settings.set("statement_timeout", Some("5s")).unwrap();
+        assert_eq!(settings.show("statement_timeout").unwrap(), "5000");
+        for (name, value) in [
+            ("timezone", "Europe/Warsaw"),
+            ("statement_timeout", "2 hours"),
+            ("statement_timeout", "-1"),
+            ("bad_records", "ignore"),
+            ("work_mem", "1GB"),
+        ] {
+            let error = settings.set(name, Some(value)).unwrap_err();
+            assert!(error.message.contains(name), "{error}");
+        }
+    }
+}

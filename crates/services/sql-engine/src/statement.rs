@@ -1,0 +1,319 @@
+//! Parses scripts into statements.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use datafusion::sql::sqlparser::ast::{self, Ident};
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+
+use crate::types::ColumnType;
+use crate::{ErrorKind, Result, SqlError, postgres_catalog};
+use script::Source;
+
+mod declare;
+mod script;
+
+pub use script::is_complete;
+
+/// The longest script.
+pub const SCRIPT_BYTES_MAX: usize = 4 << 20;
+const STATEMENT_BYTES_MAX: usize = 256 << 10;
+const NESTING_MAX: usize = 32;
+const OPERATORS_MAX: usize = 1000;
+
+/// A parsed statement.
+#[derive(Clone, Debug)]
+pub enum Statement {
+    /// `SELECT`, `VALUES`, or `EXPLAIN` of one.
+    Query(Query),
+    /// `SHOW TABLES`.
+    ShowTables,
+    /// `SHOW VIEWS`.
+    ShowViews,
+    /// `DESCRIBE name` or `DESCRIBE latest(name)`.
+    Describe {
+        /// The table.
+        name: Name,
+        /// Whether the table is inside `latest()`.
+        is_latest: bool,
+    },
+    /// `SHOW` of a setting.
+    Show(String),
+    /// `SET` of a setting, or `RESET` if the value is `None`.
+    Set(String, Option<String>),
+    /// `BEGIN`, `COMMIT` or `ROLLBACK`, which drivers send by themselves.
+    Transaction(TransactionCommand),
+    /// `DEALLOCATE` of a prepared statement, or of all if the name is `None`.
+    Deallocate(Option<String>),
+    /// `CREATE TABLE`.
+    CreateTable(CreateTable),
+    /// `CREATE STREAM` or `CREATE MATERIALIZED VIEW`.
+    CreateView(CreateView),
+    /// `DROP TABLE`, `DROP STREAM` or `DROP MATERIALIZED VIEW`.
+    Drop {
+        /// The kind of object, in the form of `Definition::kind`.
+        kind: &'static str,
+        /// Its name.
+        name: Name,
+        /// Whether a missing object is accepted.
+        if_exists: bool,
+    },
+    /// `WAIT FOR` a view.
+    WaitFor(Name),
+}
+
+/// A statement that starts or ends a transaction block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TransactionCommand {
+    /// `BEGIN` or `START TRANSACTION`.
+    Begin,
+    /// `COMMIT` or `END`.
+    Commit,
+    /// `ROLLBACK`.
+    Rollback,
+}
+
+/// A query, or `EXPLAIN` of one.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// The text as it was written.
+    pub text: String,
+    pub(crate) syntax: Box<ast::Statement>,
+    /// Whether it reads PostgreSQL's system catalog instead of topics.
+    pub(crate) is_catalog: bool,
+}
+
+/// The declaration of a topic's columns.
+#[derive(Clone, Debug)]
+pub struct CreateTable {
+    pub(crate) name: Name,
+    pub(crate) topic: Option<String>,
+    pub(crate) columns: Vec<(Name, ColumnType)>,
+    pub(crate) or_replace: bool,
+    pub(crate) if_not_exists: bool,
+}
+
+/// The definition of a stream or a materialized view.
+#[derive(Clone, Debug)]
+pub struct CreateView {
+    /// The name of the view and of its topic.
+    pub name: Name,
+    /// Whether it is a materialized view.
+    pub is_materialized: bool,
+    /// Whether an existing view with that name is accepted.
+    pub if_not_exists: bool,
+    /// The options of the `WITH` clause, by lowercase name.
+    pub options: BTreeMap<String, String>,
+    /// The query.
+    pub query: Query,
+}
+
+/// The name of a table or a column, as it was written.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Name {
+    /// The name without quotes.
+    pub text: String,
+    is_quoted: bool,
+}
+
+impl Name {
+    /// A name that matches only `text`.
+    pub fn exact(text: &str) -> Self {
+        Self { text: text.to_owned(), is_quoted: true }
+    }
+
+    pub(crate) fn of(identifier: &Ident) -> Self {
+        Self { text: identifier.value.clone(), is_quoted: identifier.quote_style.is_some() }
+    }
+
+    /// The table name `a.b.c`, without the prefix `public.` or `keld.public.` that tools add.
+    pub(crate) fn of_table(parts: &[Ident]) -> Self {
+        let is = |part: &Ident, word: &str| part.value.eq_ignore_ascii_case(word);
+        let parts = match parts {
+            [schema, rest @ ..] if is(schema, crate::session::SCHEMA) && !rest.is_empty() => rest,
+            [database, schema, _, ..]
+                if is(database, crate::session::DATABASE) && is(schema, crate::session::SCHEMA) =>
+            {
+                &parts[2..]
+            }
+            _ => parts,
+        };
+        let text = parts.iter().map(|part| part.value.as_str()).collect::<Vec<_>>().join(".");
+        Self { text, is_quoted: parts.iter().all(|part| part.quote_style.is_some()) }
+    }
+
+    /// The candidate that this name means. An unquoted name matches its own spelling, then the
+    /// lowercase one, then any other case if only one candidate has it.
+    pub fn find<'c>(&self, candidates: impl Iterator<Item = &'c str>) -> Option<&'c str> {
+        let lowercase = self.text.to_lowercase();
+        let mut similar: Vec<&str> =
+            candidates.filter(|it| it.to_lowercase() == lowercase).collect();
+        similar.dedup();
+        let spelled = |text: &str| similar.iter().copied().find(|it| *it == text);
+        let other =
+            || spelled(&lowercase).or(similar.first().copied().filter(|_| similar.len() == 1));
+        spelled(&self.text).or_else(|| other().filter(|_| !self.is_quoted))
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl Query {
+    /// Parses the text of one query.
+    pub fn parse(text: &str) -> Result<Self> {
+        match <[Statement; 1]>::try_from(parse(text)?) {
+            Ok([Statement::Query(query)]) => Ok(query),
+            _ => Err(ErrorKind::Syntax.error("expected one query")),
+        }
+    }
+
+    /// Whether the query reads PostgreSQL's system catalog instead of topics.
+    pub fn is_catalog(&self) -> bool {
+        self.is_catalog
+    }
+
+    fn new(text: String, syntax: ast::Statement) -> Result<Self> {
+        let explained = match &syntax {
+            ast::Statement::Explain { statement, .. } => statement,
+            other => other,
+        };
+        if !matches!(explained, ast::Statement::Query(_)) {
+            return Err(ErrorKind::Unsupported.error("expected a SELECT statement"));
+        }
+        Ok(Self { text, syntax: Box::new(syntax), is_catalog: false })
+    }
+}
+
+/// Parses the statements of a script. One invalid statement fails the whole script.
+pub fn parse(script: &str) -> Result<Vec<Statement>> {
+    script::split(script)?.iter().map(parse_statement).collect()
+}
+
+fn parse_statement(source: &Source<'_>) -> Result<Statement> {
+    // Each level of parentheses can take several levels of the parser.
+    let parser = Parser::new(&GenericDialect {}).with_recursion_limit(4 * NESTING_MAX);
+    let mut parser = parser.with_tokens_with_locations(source.tokens.clone());
+    let first = parser.next_token().token.to_string().to_lowercase();
+    let statement = match first.as_str() {
+        "select" | "with" | "values" | "explain" | "("
+            if postgres_catalog::is_named(&source.tokens) =>
+        {
+            let syntax = postgres_catalog::parse(source.text)?;
+            return Ok(Statement::Query(Query {
+                is_catalog: true,
+                ..Query::new(source.text.to_owned(), syntax)?
+            }));
+        }
+        "select" | "with" | "values" | "explain" | "(" => {
+            parser.prev_token();
+            Statement::Query(Query::new(source.text.to_owned(), parser.parse_statement()?)?)
+        }
+        "create" => declare::parse_create(&mut parser, source)?,
+        "drop" => declare::parse_drop(&mut parser, source)?,
+        "wait" if eat_word(&mut parser, "for") => Statement::WaitFor(parse_name(&mut parser)?),
+        "describe" | "desc" => {
+            let is_latest = parser.peek_nth_token_ref(1).token == Token::LParen
+                && eat_word(&mut parser, "latest")
+                && parser.consume_token(&Token::LParen);
+            let name = parse_name(&mut parser)?;
+            if is_latest {
+                parser.expect_token(&Token::RParen)?;
+            }
+            Statement::Describe { name, is_latest }
+        }
+        "show" | "set" | "reset" | "begin" | "start" | "commit" | "end" | "rollback"
+        | "deallocate" => {
+            return session_command(source);
+        }
+        _ => return Err(unsupported(source)),
+    };
+    if parser.peek_token_ref().token != Token::EOF {
+        return Ok(parser.expected("the end of the statement", parser.peek_token())?);
+    }
+    Ok(statement)
+}
+
+/// Parses the statements for settings and transactions, which are flat lists of words.
+fn session_command(source: &Source<'_>) -> Result<Statement> {
+    let word = |token: &Token| match token {
+        Token::Word(word) if word.quote_style.is_none() => word.value.to_lowercase(),
+        Token::Word(word) => word.value.clone(),
+        Token::SingleQuotedString(text) => text.clone(),
+        other => other.to_string(),
+    };
+    let words: Vec<String> = source.tokens.iter().map(|it| word(&it.token)).collect();
+    let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
+    if let ["set", "session", ..] = words[..] {
+        words.remove(1);
+    }
+    // Every statement takes its own snapshot, which is what `read committed` promises.
+    let is_weak =
+        |modes: &[&str]| !modes.contains(&"serializable") && !modes.contains(&"repeatable");
+    let set = |name: &str, value: &[&str]| {
+        let value = Some(value.concat().replace(',', ", ")).filter(|_| value != ["default"]);
+        Statement::Set(name.to_lowercase(), value)
+    };
+    Ok(match words[..] {
+        ["show", "tables" | "topics"] => Statement::ShowTables,
+        ["show", "views" | "streams"] => Statement::ShowViews,
+        ["show", "transaction", "isolation", "level"] => {
+            Statement::Show("transaction_isolation".into())
+        }
+        ["show", "time", "zone"] => Statement::Show("timezone".into()),
+        ["show", name] => Statement::Show(name.to_lowercase()),
+        ["set", "time", "zone", ref value @ ..] => set("timezone", value),
+        ["set", "transaction" | "characteristics", ref modes @ ..] if is_weak(modes) => {
+            set("transaction_isolation", &["default"])
+        }
+        ["set", name, "=" | "to", ref value @ ..] if !value.is_empty() => set(name, value),
+        ["reset", name] => set(name, &["default"]),
+        ["begin", ref modes @ ..] | ["start", "transaction", ref modes @ ..] if is_weak(modes) => {
+            Statement::Transaction(TransactionCommand::Begin)
+        }
+        ["commit" | "end"] | ["commit" | "end", "work" | "transaction"] => {
+            Statement::Transaction(TransactionCommand::Commit)
+        }
+        ["rollback"] | ["rollback", "work" | "transaction"] => {
+            Statement::Transaction(TransactionCommand::Rollback)
+        }
+        ["deallocate", name] | ["deallocate", "prepare", name] => {
+            Statement::Deallocate(Some(name.to_owned()).filter(|_| name != "all"))
+        }
+        _ => return Err(unsupported(source)),
+    })
+}
+
+fn eat_word(parser: &mut Parser<'_>, word: &str) -> bool {
+    let is_next = parser.peek_token_ref().token.to_string().eq_ignore_ascii_case(word);
+    if is_next {
+        parser.advance_token();
+    }
+    is_next
+}
+
+fn parse_name(parser: &mut Parser<'_>) -> Result<Name> {
+    let parts = parser.parse_object_name(false)?.0;
+    Ok(Name::of_table(
+        &parts.iter().filter_map(|part| part.as_ident().cloned()).collect::<Vec<_>>(),
+    ))
+}
+
+fn unsupported(source: &Source<'_>) -> SqlError {
+    let start: String = source.text.chars().take(60).collect();
+    ErrorKind::Unsupported.error(format!("this statement is not supported: {start}")).with_hint(
+        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, or CREATE and DROP of a TABLE, STREAM \
+         or MATERIALIZED VIEW",
+    )
+}
+
+pub(crate) fn too_deep() -> SqlError {
+    ErrorKind::Limit
+        .error(format!("the statement is nested more than {NESTING_MAX} levels deep"))
+        .with_hint("name subqueries with WITH")
+}

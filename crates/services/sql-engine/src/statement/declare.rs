@@ -1,0 +1,94 @@
+//! Parses `CREATE` and `DROP`. Each accepts only the clauses that have an effect.
+
+use std::collections::BTreeMap;
+
+use datafusion::sql::sqlparser::ast::{Expr, SqlOption};
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::Token;
+
+use super::script::Source;
+use super::{CreateTable, CreateView, Name, Query, Statement, eat_word, parse_name, unsupported};
+use crate::types::{ColumnType, FIELDS_MAX};
+use crate::{ErrorKind, Result};
+
+const IF_NOT_EXISTS: [Keyword; 3] = [Keyword::IF, Keyword::NOT, Keyword::EXISTS];
+
+/// Parses the words that name a kind of object, in the form of `Definition::kind`.
+fn parse_kind(parser: &mut Parser<'_>) -> Option<&'static str> {
+    if parser.parse_keywords(&[Keyword::MATERIALIZED, Keyword::VIEW]) {
+        return Some("materialized view");
+    }
+    ["table", "stream"].into_iter().find(|word| eat_word(parser, word))
+}
+
+pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
+    let or_replace = parser.parse_keywords(&[Keyword::OR, Keyword::REPLACE]);
+    let kind = parse_kind(parser).ok_or_else(|| unsupported(source))?;
+    let if_not_exists = parser.parse_keywords(&IF_NOT_EXISTS);
+    let name = parse_name(parser)?;
+    if kind == "table" {
+        if !parser.consume_token(&Token::LParen) {
+            return Err(ErrorKind::Syntax.error("CREATE TABLE needs a list of columns").with_hint(
+                "use CREATE MATERIALIZED VIEW … AS SELECT to store the result of a query",
+            ));
+        }
+        let declared = parser
+            .parse_comma_separated(|it| Ok((it.parse_identifier()?, it.parse_data_type()?)))?;
+        parser.expect_token(&Token::RParen)?;
+        if declared.len() > FIELDS_MAX {
+            return Err(ErrorKind::Limit.error(format!("a table has at most {FIELDS_MAX} columns")));
+        }
+        let columns =
+            declared.iter().map(|(name, it)| Ok((Name::of(name), ColumnType::declared(it)?)));
+        let columns = columns.collect::<Result<_>>()?;
+        let topic = parse_options(parser, &["topic"])?.remove("topic");
+        return Ok(Statement::CreateTable(CreateTable {
+            name,
+            topic,
+            columns,
+            or_replace,
+            if_not_exists,
+        }));
+    }
+    if or_replace {
+        return Err(ErrorKind::Unsupported
+            .error(format!("a {kind} cannot be replaced"))
+            .with_hint("create one with another name, move its readers, and drop the old one"));
+    }
+    let is_materialized = kind != "stream";
+    let known: &[&str] =
+        if is_materialized { &["partitions"] } else { &["partitions", "grace", "idle_timeout"] };
+    let options = parse_options(parser, known)?;
+    parser.expect_keyword_is(Keyword::AS)?;
+    let text = source.text_from(parser.peek_token_ref().span.start).to_owned();
+    let query = Query::new(text, parser.parse_statement()?)?;
+    Ok(Statement::CreateView(CreateView { name, is_materialized, if_not_exists, options, query }))
+}
+
+pub(super) fn parse_drop(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
+    let kind = parse_kind(parser).ok_or_else(|| unsupported(source))?;
+    let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
+    Ok(Statement::Drop { kind, name: parse_name(parser)?, if_exists })
+}
+
+/// Parses `WITH (name = value, …)`, if it follows.
+fn parse_options(parser: &mut Parser<'_>, known: &[&str]) -> Result<BTreeMap<String, String>> {
+    let mut options = BTreeMap::new();
+    for option in parser.parse_options(Keyword::WITH)? {
+        let invalid = || {
+            ErrorKind::Invalid
+                .error(format!("invalid or repeated option: {option}"))
+                .with_hint(format!("the options are: {}", known.join(", ")))
+        };
+        let SqlOption::KeyValue { key, value: Expr::Value(value) } = &option else {
+            return Err(invalid());
+        };
+        let name = key.value.to_lowercase();
+        let value = value.value.clone().into_string().unwrap_or_else(|| value.to_string());
+        if !known.contains(&name.as_str()) || options.insert(name, value).is_some() {
+            return Err(invalid());
+        }
+    }
+    Ok(options)
+}

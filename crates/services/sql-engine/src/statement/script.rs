@@ -1,0 +1,172 @@
+//! Splits a script into statements, and checks their size before they are parsed.
+
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::parser::ParserError;
+use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+
+use super::{NESTING_MAX, OPERATORS_MAX, SCRIPT_BYTES_MAX, STATEMENT_BYTES_MAX, too_deep};
+use crate::{ErrorKind, Result};
+
+/// The text of a statement, and its tokens without whitespace and comments.
+pub(super) struct Source<'s> {
+    pub(super) text: &'s str,
+    pub(super) tokens: Vec<TokenWithSpan>,
+}
+
+impl<'s> Source<'s> {
+    /// The text from the token at `location` to the end.
+    pub(super) fn text_from(&self, location: Location) -> &'s str {
+        let start = self.tokens.first().map_or(location, |first| first.span.start);
+        let mut cursor = Cursor { rest: self.text, location: start };
+        cursor.advance(location);
+        cursor.rest
+    }
+}
+
+pub(super) fn split(script: &str) -> Result<Vec<Source<'_>>> {
+    if script.len() > SCRIPT_BYTES_MAX {
+        return Err(too_long("script", SCRIPT_BYTES_MAX));
+    }
+    let tokens = Tokenizer::new(&GenericDialect {}, script).tokenize_with_location();
+    let mut cursor = Cursor { rest: script, location: Location::new(1, 1) };
+    let mut sources = Vec::new();
+    for tokens in tokens.map_err(ParserError::from)?.split(|it| it.token == Token::SemiColon) {
+        let is_content = |it: &&TokenWithSpan| !matches!(it.token, Token::Whitespace(_));
+        let (Some(first), Some(last)) =
+            (tokens.iter().find(is_content), tokens.iter().rfind(is_content))
+        else {
+            continue;
+        };
+        cursor.advance(first.span.start);
+        let text = cursor.advance(last.span.end);
+        if text.len() > STATEMENT_BYTES_MAX {
+            return Err(too_long("statement", STATEMENT_BYTES_MAX));
+        }
+        let tokens: Vec<_> = tokens.iter().filter(is_content).cloned().collect();
+        check_complexity(&tokens)?;
+        sources.push(Source { text, tokens });
+    }
+    Ok(sources)
+}
+
+/// Whether `text` ends with a semicolon that is not in a string or a comment.
+pub fn is_complete(text: &str) -> bool {
+    let tokens = Tokenizer::new(&GenericDialect {}, text).tokenize();
+    tokens.is_ok_and(|it| {
+        it.iter()
+            .rfind(|it| !matches!(it, Token::Whitespace(_)))
+            .is_none_or(|it| *it == Token::SemiColon)
+    })
+}
+
+fn too_long(what: &str, bytes_max: usize) -> crate::SqlError {
+    ErrorKind::Limit
+        .error(format!("the {what} is longer than the limit of {} KiB", bytes_max >> 10))
+        .with_hint("split it, or put long lists of values in a topic and join that")
+}
+
+/// The parser builds a chain such as `1 + 1 + …` without recursion, but everything after it
+/// recurses. So operators count against a limit of their own.
+fn check_complexity(tokens: &[TokenWithSpan]) -> Result<()> {
+    let (mut depth, mut operators, mut previous) = (0_usize, 0, &Token::Comma);
+    for TokenWithSpan { token, .. } in tokens {
+        match token {
+            Token::LParen => depth += 1,
+            Token::LBracket | Token::LBrace => (depth, operators) = (depth + 1, operators + 1),
+            Token::RParen | Token::RBracket | Token::RBrace => depth = depth.saturating_sub(1),
+            Token::Minus if matches!(previous, Token::Comma | Token::LParen) => {}
+            Token::Word(word) => operators += usize::from(is_operator(word.keyword)),
+            Token::Comma
+            | Token::Period
+            | Token::Number(..)
+            | Token::SingleQuotedString(_)
+            | Token::Placeholder(_) => {}
+            _ => operators += 1,
+        }
+        if depth > NESTING_MAX {
+            return Err(too_deep());
+        }
+        previous = token;
+    }
+    if operators > OPERATORS_MAX {
+        return Err(ErrorKind::Limit
+            .error(format!("the statement has more than {OPERATORS_MAX} operators"))
+            .with_hint("write a long chain of OR as IN (…)"));
+    }
+    Ok(())
+}
+
+fn is_operator(keyword: Keyword) -> bool {
+    use Keyword as K;
+    matches!(
+        keyword,
+        K::AND
+            | K::OR
+            | K::XOR
+            | K::NOT
+            | K::IS
+            | K::IN
+            | K::LIKE
+            | K::ILIKE
+            | K::RLIKE
+            | K::REGEXP
+            | K::SIMILAR
+            | K::BETWEEN
+            | K::AT
+            | K::COLLATE
+            | K::OPERATOR
+            | K::OVERLAPS
+            | K::NOTNULL
+            | K::MEMBER
+            | K::DIV
+            | K::UNION
+            | K::INTERSECT
+            | K::EXCEPT
+            | K::MINUS
+            | K::JOIN
+            | K::PIVOT
+            | K::UNPIVOT
+    )
+}
+
+/// Converts the tokenizer's lines and columns to slices of the script.
+struct Cursor<'s> {
+    rest: &'s str,
+    location: Location,
+}
+
+impl<'s> Cursor<'s> {
+    /// Moves to `target`, and returns the text that it passed.
+    fn advance(&mut self, target: Location) -> &'s str {
+        let mut length = 0;
+        for character in self.rest.chars() {
+            if self.location >= target {
+                break;
+            }
+            let Location { line, column } = self.location;
+            self.location = if character == '\n' {
+                Location::new(line + 1, 1)
+            } else {
+                Location::new(line, column + 1)
+            };
+            length += character.len_utf8();
+        }
+        let (passed, rest) = self.rest.split_at(length);
+        self.rest = rest;
+        passed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn semicolons_in_strings_and_comments_do_not_split() {
+        let sources = split("-- a;\r\nselect 'ż;''', \"b;\" ;; /* ; */\n select E'\\n'").unwrap();
+        let texts: Vec<_> = sources.iter().map(|source| source.text).collect();
+        assert_eq!(texts, ["select 'ż;''', \"b;\"", "select E'\\n'"]);
+        assert_eq!(["a; -- b", "a ';", "a -- ;"].map(is_complete), [true, false, false]);
+    }
+}

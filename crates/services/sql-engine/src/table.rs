@@ -1,0 +1,208 @@
+//! A topic as a table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use keld_record::Record;
+use serde::{Deserialize, Serialize};
+
+use crate::scan::TopicScan;
+use crate::types::{Column, ColumnType};
+use crate::{ErrorKind, StatementContext};
+
+/// Why a record without a key is a bad record for `latest()`.
+pub const NO_KEY: &str = "the record has no key, which latest() needs";
+
+/// The tables of a statement, by the name that it uses for each.
+pub type Tables = BTreeMap<String, Arc<TableSpec>>;
+
+/// Describes how a topic's records become rows. A view stores the specs of its inputs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TableSpec {
+    /// The name of the table, which is the topic's unless a declaration gives another.
+    pub name: String,
+    /// The topic.
+    pub topic: String,
+    /// The fields of the record values.
+    pub columns: Vec<Column>,
+    /// The records that are rows.
+    pub rows: RowSource,
+    /// Whether the columns come from a statement, so that other fields are left out on purpose.
+    pub is_declared: bool,
+    /// Whether keys may be in the Schema Registry's wire format.
+    pub has_registry_keys: bool,
+    /// Whether values may be in the Schema Registry's wire format.
+    pub has_registry_values: bool,
+    /// Whether keys and values may have the envelope of Kafka Connect's JSON converter.
+    pub has_connect_envelope: bool,
+    /// Whether values are Debezium change events, of which the columns describe `after`.
+    pub is_debezium: bool,
+}
+
+/// The records of a topic that are the rows of its table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RowSource {
+    /// Every record.
+    #[default]
+    Records,
+    /// The newest record of each key, unless it deletes the key.
+    Latest,
+    /// Like `Latest`, for the topic of a materialized view. The table has no metadata columns.
+    View,
+}
+
+/// A column that every topic has. These follow the fields, and `*` leaves them out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Metadata {
+    /// `_partition`.
+    Partition,
+    /// `_offset`.
+    Offset,
+    /// `_time`: the record's timestamp.
+    Time,
+    /// `_key`, as text.
+    Key,
+    /// `_value`, as text.
+    Value,
+    /// `_headers`, as a JSON object.
+    Headers,
+}
+
+impl Metadata {
+    /// The metadata columns in the order of the schema.
+    pub const ALL: [Self; 6] =
+        [Self::Partition, Self::Offset, Self::Time, Self::Key, Self::Value, Self::Headers];
+
+    /// The column name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Partition => "_partition",
+            Self::Offset => "_offset",
+            Self::Time => "_time",
+            Self::Key => "_key",
+            Self::Value => "_value",
+            Self::Headers => "_headers",
+        }
+    }
+
+    /// The metadata column called `name`.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|column| column.name() == name)
+    }
+
+    fn column(self) -> Column {
+        let column_type = match self {
+            Self::Partition | Self::Offset => ColumnType::BigInt,
+            Self::Time => ColumnType::Timestamp,
+            Self::Key | Self::Value | Self::Headers => ColumnType::Text,
+        };
+        Column::new(self.name(), column_type)
+    }
+}
+
+impl TableSpec {
+    /// All columns under their SQL names. A field with the name of a metadata column, or with an
+    /// empty name, gets an underscore appended.
+    pub fn sql_columns(&self) -> Vec<Column> {
+        let mut columns = self.columns.clone();
+        if self.rows != RowSource::View {
+            for column in &mut columns {
+                if Metadata::named(&column.name).is_some() || column.name.is_empty() {
+                    column.name.push('_');
+                    while self.columns.iter().any(|other| other.name == column.name) {
+                        column.name.push('_');
+                    }
+                }
+            }
+            columns.extend(Metadata::ALL.map(Metadata::column));
+        }
+        columns
+    }
+
+    /// The Arrow schema of [`sql_columns`](Self::sql_columns).
+    pub fn schema(&self) -> SchemaRef {
+        Arc::new(Schema::new(self.sql_columns().iter().map(Column::field).collect::<Vec<Field>>()))
+    }
+
+    /// Whether `*` leaves out metadata columns. It keeps them if the table has nothing else.
+    pub(crate) fn hides_metadata(&self) -> bool {
+        self.rows != RowSource::View && !self.columns.is_empty()
+    }
+
+    /// The key and the value of `record`, if they may need a schema.
+    pub fn registry_data<'r>(
+        &self,
+        record: &'r Record,
+    ) -> impl Iterator<Item = &'r [u8]> + use<'r> {
+        let key = record.key.as_deref().filter(|_| self.has_registry_keys);
+        key.into_iter().chain(record.value.as_deref().filter(|_| self.has_registry_values))
+    }
+}
+
+/// The table provider of a topic.
+#[derive(Debug)]
+pub struct TopicTable {
+    spec: Arc<TableSpec>,
+    schema: SchemaRef,
+    /// `None` in a query of the system catalog, which only describes tables.
+    context: Option<Arc<StatementContext>>,
+}
+
+impl TopicTable {
+    pub(crate) fn new(spec: Arc<TableSpec>, context: Option<Arc<StatementContext>>) -> Self {
+        Self { schema: spec.schema(), spec, context }
+    }
+
+    /// The description of the table.
+    pub fn spec(&self) -> &Arc<TableSpec> {
+        &self.spec
+    }
+}
+
+#[async_trait]
+impl TableProvider for TopicTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        if self.spec.rows == RowSource::View { TableType::View } else { TableType::Base }
+    }
+
+    /// Conditions only narrow the offset ranges, so DataFusion evaluates them again. They cannot
+    /// narrow `latest()`: an excluded record may replace an included one.
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> datafusion::error::Result<Vec<TableProviderFilterPushDown>> {
+        let support = match self.spec.rows {
+            RowSource::Records => TableProviderFilterPushDown::Inexact,
+            RowSource::Latest | RowSource::View => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(vec![support; filters.len()])
+    }
+
+    async fn scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
+        let context = self.context.as_ref().ok_or_else(|| {
+            ErrorKind::Unsupported.error("a query cannot read both topics and the system catalog")
+        })?;
+        let all = || (0..self.schema.fields().len()).collect();
+        let projection = projection.cloned().unwrap_or_else(all);
+        let threads = state.config().target_partitions();
+        Ok(Arc::new(
+            TopicScan::plan(context, &self.spec, projection, filters, limit, threads).await?,
+        ))
+    }
+}

@@ -1,0 +1,175 @@
+//! Infers column types from JSON values.
+
+use std::collections::HashMap;
+
+use jiter::{Jiter, JiterResult, Peek};
+
+use super::{Column, ColumnType, DEPTH_MAX, FIELDS_MAX, PRECISION_MAX};
+use crate::decode::scalars;
+
+/// A nested object with more fields than this is taken for a map, and becomes JSON text.
+const NESTED_FIELDS_MAX: usize = 100;
+
+/// The columns of the JSON objects seen so far.
+#[derive(Debug, Default)]
+pub(crate) struct Inference {
+    columns: Vec<Column>,
+    positions: HashMap<String, usize>,
+}
+
+impl Inference {
+    /// Adds the fields of `json`. Returns whether it is a valid JSON object.
+    pub(crate) fn add_json(&mut self, json: &[u8]) -> bool {
+        let mut parser = Jiter::new(json).with_allow_inf_nan();
+        let Ok(fields) = parser.next_object().map(|key| key.map(str::to_owned)) else {
+            return false;
+        };
+        let fields = object(&mut parser, fields, 0).and_then(|it| parser.finish().map(|()| it));
+        fields.map(|fields| self.add(fields)).is_ok()
+    }
+
+    /// Adds columns whose types are known.
+    pub(crate) fn add(&mut self, columns: Vec<Column>) {
+        for column in columns {
+            match self.positions.get(&column.name) {
+                Some(&position) => {
+                    let known = &mut self.columns[position].column_type;
+                    known.widen(column.column_type);
+                    collapse_maps(known);
+                }
+                None if self.columns.len() < FIELDS_MAX => {
+                    self.positions.insert(column.name.clone(), self.columns.len());
+                    self.columns.push(column);
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// The columns in the order of their first appearance.
+    pub(crate) fn finish(mut self) -> Vec<Column> {
+        let mut budget = FIELDS_MAX - self.columns.len();
+        self.columns.iter_mut().for_each(|it| settle(&mut it.column_type, &mut budget));
+        self.columns
+    }
+}
+
+fn collapse_maps(column_type: &mut ColumnType) {
+    match column_type {
+        ColumnType::Struct(fields) if fields.len() > NESTED_FIELDS_MAX => {
+            *column_type = ColumnType::Text;
+        }
+        ColumnType::Struct(fields) => {
+            fields.iter_mut().for_each(|field| collapse_maps(&mut field.column_type));
+        }
+        ColumnType::List(item) => collapse_maps(item),
+        _ => {}
+    }
+}
+
+/// Replaces unknown types, empty structs and the structs beyond `budget` fields with text.
+fn settle(column_type: &mut ColumnType, budget: &mut usize) {
+    match column_type {
+        ColumnType::Struct(fields) if (1..=*budget).contains(&fields.len()) => {
+            *budget -= fields.len();
+            fields.iter_mut().for_each(|field| settle(&mut field.column_type, budget));
+        }
+        ColumnType::List(item) => settle(item, budget),
+        ColumnType::Struct(_) | ColumnType::Unknown => *column_type = ColumnType::Text,
+        _ => {}
+    }
+}
+
+fn object(parser: &mut Jiter<'_>, first: Option<String>, depth: usize) -> JiterResult<Vec<Column>> {
+    let (mut fields, mut key) = (Vec::new(), first);
+    while let Some(name) = key {
+        let peek = parser.peek()?;
+        let column_type = value(parser, peek, depth + 1)?;
+        if fields.len() < FIELDS_MAX {
+            fields.push(Column { name, column_type });
+        }
+        key = parser.next_key()?.map(str::to_owned);
+    }
+    Ok(fields)
+}
+
+fn value(parser: &mut Jiter<'_>, peek: Peek, depth: usize) -> JiterResult<ColumnType> {
+    Ok(match peek {
+        Peek::Null => parser.known_null().map(|()| ColumnType::Unknown)?,
+        Peek::True | Peek::False => parser.known_bool(peek).map(|_| ColumnType::Boolean)?,
+        Peek::String => string(parser.known_str()?),
+        Peek::Array | Peek::Object if depth > DEPTH_MAX => {
+            parser.known_skip(peek).map(|()| ColumnType::Text)?
+        }
+        Peek::Array => {
+            let (mut item, mut next) = (ColumnType::Unknown, parser.known_array()?);
+            while let Some(peek) = next {
+                item.widen(value(parser, peek, depth + 1)?);
+                collapse_maps(&mut item);
+                next = parser.array_step()?;
+            }
+            ColumnType::List(Box::new(item))
+        }
+        Peek::Object => {
+            let first = parser.known_object()?.map(str::to_owned);
+            let fields = object(parser, first, depth)?;
+            if fields.len() > NESTED_FIELDS_MAX {
+                return Ok(ColumnType::Text);
+            }
+            // Widening merges repeated keys.
+            let mut merged = ColumnType::Struct(Vec::new());
+            merged.widen(ColumnType::Struct(fields));
+            merged
+        }
+        _ => number(&String::from_utf8_lossy(parser.known_number_bytes(peek)?)),
+    })
+}
+
+fn number(text: &str) -> ColumnType {
+    let digits = text.trim_start_matches('-');
+    if text.parse::<i64>().is_ok() {
+        ColumnType::BigInt
+    } else if digits.len() <= usize::from(PRECISION_MAX)
+        && digits.bytes().all(|it| it.is_ascii_digit())
+    {
+        ColumnType::Decimal(PRECISION_MAX, 0)
+    } else {
+        ColumnType::Double
+    }
+}
+
+/// Recognizes only ISO 8601 with dashes, so that IDs and version numbers stay text.
+fn string(text: &str) -> ColumnType {
+    match text.as_bytes() {
+        [_, _, _, _, b'-', _, _, b'-', _, _] if scalars::date(text).is_some() => ColumnType::Date,
+        [_, _, _, _, b'-', _, _, b'-', _, _, _, _, _, b':', ..]
+            if scalars::timestamp(text).is_some() =>
+        {
+            ColumnType::Timestamp
+        }
+        _ => ColumnType::Text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn types_widen_to_hold_every_sampled_value() {
+        let mut inference = Inference::default();
+        for json in [
+            r#"{"n":1,"x":1,"big":1,"at":"2026-01-02","id":"20260102","mixed":1,"o":{"a":null},"e":{}}"#,
+            r#"{"n":2,"x":1.5,"big":18446744073709551615,"at":"2026-01-02T03:04:05+01:00","mixed":"a"}"#,
+            r#"{"o":{"a":[1],"a":[2.5],"b":true},"none":null}"#,
+        ] {
+            assert!(inference.add_json(json.as_bytes()));
+        }
+        assert!(!inference.add_json(b"[1]") && !inference.add_json(br#"{"cut":1"#));
+        assert_eq!(
+            ColumnType::Struct(inference.finish()).to_string(),
+            "struct<n bigint, x double, big decimal(38, 0), at timestamp, id text, mixed text, \
+             o struct<a double[], b boolean>, e text, none text>"
+        );
+    }
+}

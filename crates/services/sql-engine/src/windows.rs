@@ -1,0 +1,96 @@
+//! The functions behind `TUMBLE` and `HOP`. Windows are aligned to the Unix epoch.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray as _, ListBuilder, TimestampMicrosecondBuilder};
+use datafusion::arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
+use datafusion::arrow::datatypes::{DataType, TimestampMicrosecondType};
+use datafusion::common::{ScalarValue, exec_err};
+use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
+
+use crate::types::{ColumnType, UTC};
+use crate::{ErrorKind, Result};
+
+/// `tumble_start(time, size_ms)` returns the start of the window that contains `time`.
+pub const TUMBLE_START: &str = "tumble_start";
+
+/// `hop_starts(time, slide_ms, size_ms)` returns the starts of the windows that contain `time`.
+pub const HOP_STARTS: &str = "hop_starts";
+
+/// The most hopping windows that one record can be in.
+pub(crate) const OVERLAP_MAX: i64 = 1000;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// About 100 years, which keeps all window arithmetic far from overflow.
+const INTERVAL_MS_MAX: i64 = 36_500 * DAY_MS;
+
+/// Parses a duration such as `5 minutes` into milliseconds.
+pub fn interval_ms(text: &str) -> Result<i64> {
+    let invalid =
+        |reason: &str| ErrorKind::Invalid.error(format!("the interval '{text}' {reason}"));
+    let has_unit = text.contains(char::is_alphabetic);
+    let interval = parse_interval_month_day_nano(text).ok().filter(|_| has_unit);
+    let interval = interval.ok_or_else(|| invalid("is not a duration such as '5 minutes'"))?;
+    if interval.months != 0 {
+        return Err(
+            invalid("has no fixed length").with_hint("group by date_trunc for calendar units")
+        );
+    }
+    let millis = i64::from(interval.days) * DAY_MS + interval.nanoseconds / 1_000_000;
+    if interval.nanoseconds % 1_000_000 != 0 || !(0..=INTERVAL_MS_MAX).contains(&millis) {
+        return Err(invalid("must be whole milliseconds, from 0 to 100 years"));
+    }
+    Ok(millis)
+}
+
+pub(crate) fn functions() -> [ScalarUDF; 2] {
+    let time = ColumnType::Timestamp;
+    let list = ColumnType::List(Box::new(time.clone())).arrow();
+    let (tumble, hop) =
+        (vec![time.arrow(), DataType::Int64], vec![time.arrow(), DataType::Int64, DataType::Int64]);
+    [
+        create_udf(
+            TUMBLE_START,
+            tumble,
+            time.arrow(),
+            Volatility::Immutable,
+            Arc::new(tumble_start),
+        ),
+        create_udf(HOP_STARTS, hop, list, Volatility::Immutable, Arc::new(hop_starts)),
+    ]
+}
+
+fn micros(argument: &ColumnarValue) -> datafusion::error::Result<i64> {
+    match argument {
+        ColumnarValue::Scalar(ScalarValue::Int64(Some(millis @ 1..=INTERVAL_MS_MAX))) => {
+            Ok(millis * 1000)
+        }
+        _ => exec_err!("the size of a window must be a positive constant"),
+    }
+}
+
+fn tumble_start(arguments: &[ColumnarValue]) -> datafusion::error::Result<ColumnarValue> {
+    let (times, size) = (arguments[0].to_array(1)?, micros(&arguments[1])?);
+    let times = times.as_primitive::<TimestampMicrosecondType>();
+    let starts = times
+        .unary::<_, TimestampMicrosecondType>(|time| time.saturating_sub(time.rem_euclid(size)));
+    Ok(ColumnarValue::Array(Arc::new(starts.with_timezone(UTC))))
+}
+
+fn hop_starts(arguments: &[ColumnarValue]) -> datafusion::error::Result<ColumnarValue> {
+    let (times, slide, size) =
+        (arguments[0].to_array(1)?, micros(&arguments[1])?, micros(&arguments[2])?);
+    if size > slide.saturating_mul(OVERLAP_MAX) {
+        return exec_err!("a record can be in at most {OVERLAP_MAX} windows");
+    }
+    let mut starts = ListBuilder::new(TimestampMicrosecondBuilder::new().with_timezone(UTC));
+    for time in times.as_primitive::<TimestampMicrosecondType>() {
+        if let Some(time) = time {
+            let ages = (time.rem_euclid(slide)..size).step_by(slide.unsigned_abs() as usize);
+            ages.for_each(|age| starts.values().append_value(time.saturating_sub(age)));
+        }
+        starts.append(true);
+    }
+    Ok(ColumnarValue::Array(Arc::new(starts.finish()) as ArrayRef))
+}

@@ -1,0 +1,321 @@
+//! Compiles a logical plan into a `keld-streams` topology.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use datafusion::arrow::datatypes::{DataType, Field, Schema};
+use datafusion::catalog::default_table_source::source_as_provider;
+use datafusion::common::DFSchema;
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, TableScan, Union, Unnest};
+use datafusion::physical_expr::PhysicalExpr;
+use keld_sql_engine::definitions::View;
+use keld_sql_engine::table::{Metadata, RowSource, TopicTable};
+use keld_sql_engine::types::Column;
+use keld_sql_engine::{Planned, Result, StatementContext};
+use keld_streams::{BatchOutput, Topology};
+
+use crate::changes::{Change, RowCodec, json_array, schema_of};
+use crate::operators::latest::{Latest, Version};
+use crate::operators::lookup::LookupMetrics;
+use crate::operators::source::{self, BlockingClient, TopicSource};
+use crate::operators::stateless::{Projection, Step};
+use flow::{BATCH_RECORDS, Flow, TopicStream, Upstream, batch_error};
+use prepare::unsupported;
+use sink::{OutputRecord, Sink};
+use time_roles::{TimeRole, role_of};
+
+mod aggregates;
+mod flow;
+mod joins;
+mod prepare;
+mod sink;
+mod time_roles;
+
+/// The first word of a layout. Increase it when the format of the state or of the repartition
+/// topics changes.
+const FORMAT_VERSION: &str = "v1";
+
+/// A compiled view.
+pub(crate) struct Compiled {
+    pub(crate) topology: Topology,
+    /// The fields of the output records.
+    pub(crate) columns: Vec<Column>,
+    /// The names of the stateful operators, each after the ones that feed it.
+    pub(crate) stages: Vec<String>,
+    pub(crate) layout: String,
+    pub(crate) has_windows: bool,
+    /// The records that the view has before any input.
+    pub(crate) initial: Vec<OutputRecord>,
+    pub(crate) lookup_metrics: Arc<LookupMetrics>,
+    pub(crate) notices: Vec<String>,
+}
+
+struct Compiler<'t, 's> {
+    topology: &'t Topology,
+    state: &'s SessionState,
+    client: BlockingClient,
+    is_materialized: bool,
+    grace_ms: i64,
+    topics: BTreeMap<String, TopicStream<'t>>,
+    stages: Vec<String>,
+    layout: String,
+    has_windows: bool,
+    lookup_metrics: Arc<LookupMetrics>,
+    notices: Vec<String>,
+}
+
+/// Compiles the query of `view` into a topology that writes `topic`. The topology reads schemas
+/// and lookup tables through `context`, on the current runtime.
+pub(crate) fn compile(
+    planned: &Planned,
+    view: &View,
+    topic: &str,
+    context: &Arc<StatementContext>,
+) -> Result<Compiled> {
+    let topology = Topology::new();
+    let mut compiler = Compiler {
+        topology: &topology,
+        state: &planned.state,
+        client: BlockingClient {
+            context: Arc::clone(context),
+            runtime: tokio::runtime::Handle::current(),
+        },
+        is_materialized: view.is_materialized,
+        grace_ms: view.grace_ms,
+        topics: BTreeMap::new(),
+        stages: Vec::new(),
+        layout: FORMAT_VERSION.to_owned(),
+        has_windows: false,
+        lookup_metrics: Arc::default(),
+        notices: Vec::new(),
+    };
+    let flow = compiler.flow(&prepare::optimized(planned)?)?;
+    let sink = Sink::new(&schema_of(planned.plan.schema()), view.is_materialized)?;
+    let now = [context.client().env().clock.wall_ms()];
+    let initial =
+        flow.initial_rows()?.map(|rows| sink.records(&rows, &now)).transpose()?.unwrap_or_default();
+    let columns = sink.columns();
+    flow.finish(view.is_materialized, move |changes, timestamps| sink.records(changes, timestamps))
+        .to(topic);
+    let Compiler { stages, layout, has_windows, lookup_metrics, notices, topics, .. } = compiler;
+    drop(topics);
+    if has_windows {
+        topology.use_watermarks(Duration::from_millis(view.idle_timeout_ms.unsigned_abs()));
+    }
+    Ok(Compiled {
+        topology,
+        columns,
+        stages,
+        layout,
+        has_windows,
+        initial,
+        lookup_metrics,
+        notices,
+    })
+}
+
+impl<'t> Compiler<'t, '_> {
+    fn flow(&mut self, plan: &LogicalPlan) -> Result<Flow<'t>> {
+        match plan {
+            LogicalPlan::TableScan(scan) => self.scan(scan),
+            LogicalPlan::SubqueryAlias(alias) => self.flow(&alias.input),
+            LogicalPlan::Filter(filter) => {
+                let mut flow = self.flow(&filter.input)?;
+                flow.steps.push(Arc::new(Step::Filter(
+                    self.physical(&filter.predicate, filter.input.schema())?,
+                )));
+                Ok(flow)
+            }
+            LogicalPlan::Projection(projection) => {
+                let mut flow = self.flow(&projection.input)?;
+                self.project(&mut flow, &projection.expr, projection.input.schema())?;
+                Ok(flow)
+            }
+            LogicalPlan::Unnest(unnest) => self.unnest(unnest),
+            LogicalPlan::Union(union) => self.union(union),
+            LogicalPlan::Join(join) => self.join(join),
+            LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate),
+            LogicalPlan::EmptyRelation(_) => Err(unsupported("a query that can have no rows")),
+            other => Err(unsupported(&other.display().to_string())),
+        }
+    }
+
+    /// Compiles the input of a join, a union or an aggregation.
+    fn input(&mut self, plan: &LogicalPlan) -> Result<Flow<'t>> {
+        let flow = self.flow(plan)?;
+        if flow.initial.is_some() {
+            return Err(unsupported(
+                "an aggregate without GROUP BY inside a join, a union or another aggregate",
+            )
+            .with_hint("create a view for it, and read that view"));
+        }
+        Ok(flow)
+    }
+
+    /// Names a stateful operator, and adds the columns of its state to the layout.
+    fn add_stage(&mut self, kind: &str, columns: &str) -> String {
+        let name = format!("{kind}{}", self.stages.len());
+        self.layout += &format!("; {name}({columns})");
+        self.stages.push(name.clone());
+        name
+    }
+
+    fn physical(&self, expr: &Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>> {
+        Ok(self.state.create_physical_expr(expr.clone(), schema)?)
+    }
+
+    fn projection(&self, exprs: &[Expr], schema: &DFSchema) -> Result<Projection> {
+        let field =
+            |it: &Expr| Ok(Field::new(it.schema_name().to_string(), it.get_type(schema)?, true));
+        Ok(Projection {
+            expressions: exprs
+                .iter()
+                .map(|expr| self.physical(expr, schema))
+                .collect::<Result<_>>()?,
+            schema: Arc::new(Schema::new(exprs.iter().map(field).collect::<Result<Vec<_>>>()?)),
+        })
+    }
+
+    fn project(&self, flow: &mut Flow<'t>, exprs: &[Expr], schema: &DFSchema) -> Result<()> {
+        let projection = self.projection(exprs, schema)?;
+        flow.roles = exprs.iter().map(|expr| role_of(expr, schema, &flow.roles)).collect();
+        flow.schema = Arc::clone(&projection.schema);
+        flow.steps.push(Arc::new(Step::Project(projection)));
+        Ok(())
+    }
+
+    fn topic_source(&self, scan: &TableScan) -> Result<TopicSource> {
+        let provider: Arc<dyn std::any::Any + Send + Sync> = source_as_provider(&scan.source)?;
+        let table = provider.downcast_ref::<TopicTable>();
+        let table = table
+            .ok_or_else(|| unsupported(&format!("{}, which is not a topic", scan.table_name)))?;
+        let all = || (0..scan.projected_schema.fields().len()).collect();
+        Ok(TopicSource {
+            table: Arc::clone(table.spec()),
+            projection: scan.projection.clone().unwrap_or_else(all),
+            schema: schema_of(&scan.projected_schema),
+            client: self.client.clone(),
+        })
+    }
+
+    fn scan(&mut self, scan: &TableScan) -> Result<Flow<'t>> {
+        let source = self.topic_source(scan)?;
+        let (table, schema) = (Arc::clone(&source.table), Arc::clone(&source.schema));
+        let stream = self
+            .topics
+            .entry(table.topic.clone())
+            .or_insert_with(|| self.topology.stream(&table.topic))
+            .clone();
+        if table.rows == RowSource::Records {
+            let is_time = |it: &Arc<Field>| it.name() == Metadata::Time.name();
+            let roles = schema
+                .fields()
+                .iter()
+                .map(|it| if is_time(it) { TimeRole::RecordTime } else { TimeRole::None })
+                .collect();
+            let upstream = Upstream::Topic(stream, source);
+            return Ok(Flow {
+                upstream,
+                steps: Vec::new(),
+                schema,
+                roles,
+                is_updating: false,
+                initial: None,
+            });
+        }
+        if !self.is_materialized {
+            return Err(unsupported(&format!(
+                "the changing rows of {} as the input of a stream",
+                scan.table_name
+            ))
+            .with_hint("use CREATE MATERIALIZED VIEW, or join them with a topic"));
+        }
+        let codec = RowCodec::numbered(&schema, "")?;
+        let name = self.add_stage("latest", &codec.describe());
+        let encoder = codec.clone();
+        let versions = stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
+            let records = source::records(inputs);
+            let decoded = source.decode(&records, false).map_err(batch_error)?;
+            let outputs = decoded.keys.into_iter().zip(&records).enumerate().map(
+                |(input, (key, (partition, record)))| {
+                    let value =
+                        Version { partition: *partition, timestamp: record.timestamp, row: None };
+                    BatchOutput { input, key, value, timestamp: record.timestamp }
+                },
+            );
+            let mut outputs: Vec<_> = outputs.collect();
+            let rows = encoder.encode(&decoded.changes.rows).map_err(batch_error)?;
+            for (origin, row) in decoded.changes.origins.iter().zip(rows) {
+                outputs[origin.input].value.row = Some(String::from_utf8_lossy(&row).into_owned());
+            }
+            Ok(outputs)
+        });
+        let latest = Latest { forgets_deletions: table.rows == RowSource::View };
+        Ok(Flow::of_changes(
+            versions.repartition(&name).process(&name, latest),
+            codec,
+            schema,
+            true,
+        ))
+    }
+
+    fn unnest(&mut self, unnest: &Unnest) -> Result<Flow<'t>> {
+        let mut flow = self.flow(&unnest.input)?;
+        let column = match (&unnest.list_type_columns[..], &unnest.struct_type_columns[..]) {
+            ([(column, list)], [])
+                if list.depth == 1
+                    && matches!(flow.schema.field(*column).data_type(), DataType::List(_)) =>
+            {
+                *column
+            }
+            _ => return Err(unsupported("unnest of a struct, or of several lists at once")),
+        };
+        flow.roles[column] = match flow.roles[column] {
+            TimeRole::WindowStarts(size_ms) => TimeRole::WindowStart(size_ms),
+            _ => TimeRole::None,
+        };
+        flow.schema = schema_of(&unnest.schema);
+        flow.steps.push(Arc::new(Step::Unnest(column, Arc::clone(&flow.schema))));
+        Ok(flow)
+    }
+
+    fn union(&mut self, union: &Union) -> Result<Flow<'t>> {
+        let schema = schema_of(&union.schema);
+        let codec = RowCodec::numbered(&schema, "")?;
+        let branches =
+            union.inputs.iter().map(|input| self.input(input)).collect::<Result<Vec<_>>>()?;
+        let is_updating = branches.iter().any(|branch| branch.is_updating);
+        let common = |column: usize| {
+            let role = branches[0].roles[column];
+            if branches.iter().all(|it| it.roles[column] == role) { role } else { TimeRole::None }
+        };
+        let roles = (0..schema.fields().len()).map(common).collect();
+        let streams = branches.into_iter().enumerate().map(|(number, branch)| {
+            let (codec, number) = (codec.clone(), number.to_string());
+            branch.finish(self.is_materialized, move |changes, timestamps| {
+                let outputs = changes.origins.iter().zip(codec.encode(&changes.rows)?).map(
+                    |(origin, row)| {
+                        let value = Change {
+                            weight: origin.weight,
+                            id: json_array(&[number.as_bytes(), &origin.id]),
+                            row,
+                        };
+                        BatchOutput {
+                            input: origin.input,
+                            key: (),
+                            value,
+                            timestamp: timestamps[origin.input],
+                        }
+                    },
+                );
+                Ok(outputs.collect())
+            })
+        });
+        let merged = streams
+            .reduce(|all, next| all.merge(&next))
+            .ok_or_else(|| unsupported("an empty UNION"))?;
+        Ok(Flow { roles, ..Flow::of_changes(merged, codec, schema, is_updating) })
+    }
+}

@@ -1,0 +1,131 @@
+//! Compiles aggregations.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use datafusion::common::DFSchema;
+use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, cast, lit, when};
+use keld_sql_engine::Result;
+use keld_sql_engine::types::ColumnType;
+use keld_streams::Windows;
+
+use super::Compiler;
+use super::flow::Flow;
+use super::prepare::unsupported;
+use super::time_roles::{TimeRole, role_of};
+use crate::changes::{Change, RowCodec, schema_of};
+use crate::operators::accumulator::{Call, Function};
+use crate::operators::aggregate::{CallInput, Calls, FIELD_PREFIX, GLOBAL_KEY, PartialAggregate};
+
+impl<'t> Compiler<'t, '_> {
+    pub(super) fn aggregate(&mut self, aggregate: &Aggregate) -> Result<Flow<'t>> {
+        let (input, input_schema) = (self.input(&aggregate.input)?, aggregate.input.schema());
+        let schema = schema_of(&aggregate.schema);
+        let codec = RowCodec::numbered(&schema, FIELD_PREFIX)?;
+        let results = &codec.columns[aggregate.group_expr.len()..];
+        let calls = aggregate.aggr_expr.iter().zip(results);
+        let calls = calls
+            .map(|(expr, it)| self.call(expr, input_schema, &it.column_type, input.is_updating));
+        let (calls, inputs): (Vec<_>, _) = calls.collect::<Result<Vec<_>>>()?.into_iter().unzip();
+        let calls = Calls(calls.into());
+        let window =
+            aggregate.group_expr.iter().enumerate().find_map(|(key, expr)| {
+                match role_of(expr, input_schema, &input.roles) {
+                    TimeRole::WindowStart(size_ms) => Some((key, 0, size_ms)),
+                    TimeRole::WindowEnd(size_ms) => Some((key, size_ms, size_ms)),
+                    _ => None,
+                }
+            });
+        // A materialized view updates old windows, so they are ordinary groups there.
+        let window = window.filter(|_| !self.is_materialized);
+        if window.is_none() && !self.is_materialized {
+            return Err(unsupported("GROUP BY or DISTINCT without a window in a stream").with_hint(
+                "use CREATE MATERIALIZED VIEW, or group by window_start of TUMBLE or HOP on _time",
+            ));
+        }
+        let keys = self.projection(&aggregate.group_expr, input_schema)?;
+        let partial = PartialAggregate {
+            key_codec: RowCodec::numbered(&keys.schema, "")?,
+            keys,
+            inputs,
+            calls: calls.clone(),
+            window: window.map(|(key, distance_ms, _)| (key, distance_ms)),
+        };
+        let name = self.add_stage("aggregate", &codec.describe());
+        let partials = input
+            .finish(false, move |changes, timestamps| partial.apply(changes, timestamps))
+            .repartition(&name);
+        let Some((.., size_ms)) = window else {
+            let (id, row) = (Bytes::from_static(GLOBAL_KEY), calls.row(GLOBAL_KEY, &calls.empty()));
+            let initial = aggregate.group_expr.is_empty().then_some(Change { weight: 1, id, row });
+            return Ok(Flow {
+                initial,
+                ..Flow::of_changes(partials.process(&name, calls), codec, schema, true)
+            });
+        };
+        // A record's timestamp is the start of its window, which is also part of its key. So a
+        // window of 1 ms holds exactly one SQL window, and a longer grace keeps it open to the end.
+        let grace = Duration::from_millis((size_ms - 1 + self.grace_ms).unsigned_abs());
+        let windows = Windows::Tumbling { size: Duration::from_millis(1), grace };
+        let (start, add) = (calls.clone(), calls.clone());
+        let closed = partials.group_by_key().windowed(windows).on_close();
+        let closed = closed.aggregate(
+            &name,
+            move || start.empty(),
+            move |_, change, state| add.merge(state, change),
+        );
+        let rows = closed.to_stream().flat_map(move |window, state| {
+            state.clone().map(|state| ((), calls.close(&window.key, state)))
+        });
+        self.has_windows = true;
+        Ok(Flow::of_changes(rows, codec, schema, false))
+    }
+
+    fn call(
+        &self,
+        expr: &Expr,
+        schema: &DFSchema,
+        result: &ColumnType,
+        is_updating: bool,
+    ) -> Result<(Call, CallInput)> {
+        let call = match expr {
+            Expr::Alias(alias) => return self.call(&alias.expr, schema, result, is_updating),
+            Expr::AggregateFunction(call) => call,
+            other => return Err(unsupported(&other.to_string())),
+        };
+        let name = call.func.name();
+        let (function, mut argument) = match (name, &call.params.args[..]) {
+            ("count", [argument]) => (Function::Count, argument.clone()),
+            ("sum", [argument]) => (Function::Sum, argument.clone()),
+            ("avg", [argument]) => (Function::Avg, argument.clone()),
+            ("min" | "bool_and", [argument]) => (Function::Min, argument.clone()),
+            ("max" | "bool_or", [argument]) => (Function::Max, argument.clone()),
+            _ => {
+                let error = unsupported(&format!("the aggregate function {name}"));
+                return Err(error.with_hint("views support count, sum, avg, min, max, bool_and and bool_or, each with one argument"));
+            }
+        };
+        if function == Function::Count
+            && !call.params.distinct
+            && !matches!(argument, Expr::Literal(..))
+        {
+            argument = when(argument.is_not_null(), lit(true)).end()?;
+        }
+        let data_type = argument.get_type(schema)?;
+        let stored = match ColumnType::of_arrow(&data_type) {
+            None | Some(ColumnType::Bytes | ColumnType::List(_) | ColumnType::Struct(_)) => {
+                return Err(unsupported(&format!("{name} of the type {data_type}")));
+            }
+            Some(stored) => stored,
+        };
+        let input = CallInput {
+            filter: call.params.filter.as_ref().map(|it| self.physical(it, schema)).transpose()?,
+            argument: self.projection(&[cast(argument, stored.arrow())], schema)?,
+        };
+        let keeps_values = match function {
+            Function::Min | Function::Max => is_updating,
+            _ => call.params.distinct,
+        };
+        Ok((Call { function, keeps_values, argument: stored, result: result.clone() }, input))
+    }
+}

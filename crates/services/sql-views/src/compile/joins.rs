@@ -1,0 +1,203 @@
+//! Compiles joins.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use datafusion::common::{JoinType, NullEquality};
+use datafusion::logical_expr::{self as logical, Expr, LogicalPlan};
+use keld_sql_engine::Result;
+use keld_sql_engine::table::RowSource;
+use keld_streams::{BatchOutput, Stream};
+
+use super::Compiler;
+use super::flow::Flow;
+use super::prepare::unsupported;
+use super::time_roles::TimeRole;
+use crate::changes::{Change, RowCodec, schema_of};
+use crate::operators::join::{Join, LEFT, RIGHT};
+use crate::operators::lookup::{JoinKey, LookupJoin, LookupTable};
+use crate::operators::source::TopicSource;
+use crate::operators::stateless::Step;
+
+/// One input of a join, with its half of the `ON` equalities.
+struct Side<'p> {
+    plan: &'p LogicalPlan,
+    keys: Vec<Expr>,
+}
+
+impl<'t> Compiler<'t, '_> {
+    pub(super) fn join(&mut self, join: &logical::Join) -> Result<Flow<'t>> {
+        let (left_keys, right_keys) = join.on.iter().cloned().unzip();
+        let (left, right) = (
+            Side { plan: &join.left, keys: left_keys },
+            Side { plan: &join.right, keys: right_keys },
+        );
+        let (is_outer, is_swapped) = match join.join_type {
+            JoinType::Inner => {
+                (false, !self.is_materialized && self.lookup_source(&join.left)?.is_some())
+            }
+            JoinType::Left => (true, false),
+            JoinType::Right => (true, true),
+            JoinType::Full => return Err(unsupported("FULL JOIN")),
+            other => {
+                return Err(unsupported(&format!(
+                    "a {other} join, which INTERSECT and EXCEPT also need"
+                )));
+            }
+        };
+        if join.on.is_empty() || join.null_equality == NullEquality::NullEqualsNull {
+            return Err(unsupported("a join without an = condition"));
+        }
+        if is_outer && join.filter.is_some() {
+            return Err(unsupported(
+                "an outer join with a condition other than = between its sides",
+            ));
+        }
+        let (left, right) = if is_swapped { (right, left) } else { (left, right) };
+        let joined = left.plan.schema().join(right.plan.schema())?;
+        let mut flow = if self.is_materialized {
+            self.stored_join(&left, &right, is_outer)?
+        } else {
+            self.lookup_join(&left, &right, is_outer)?
+        };
+        if is_swapped {
+            let columns: Vec<Expr> = join.schema.columns().into_iter().map(Expr::Column).collect();
+            self.project(&mut flow, &columns, &joined)?;
+        }
+        if let Some(condition) = &join.filter {
+            flow.steps.push(Arc::new(Step::Filter(self.physical(condition, &join.schema)?)));
+        }
+        Ok(flow)
+    }
+
+    fn join_key(&self, side: &Side<'_>) -> Result<JoinKey> {
+        let projection = self.projection(&side.keys, side.plan.schema())?;
+        Ok(JoinKey { codec: RowCodec::numbered(&projection.schema, "")?, projection })
+    }
+
+    fn stored_join(
+        &mut self,
+        left: &Side<'_>,
+        right: &Side<'_>,
+        is_outer: bool,
+    ) -> Result<Flow<'t>> {
+        let (left_flow, right_flow) = (self.input(left.plan)?, self.input(right.plan)?);
+        if !left_flow.is_updating && !right_flow.is_updating {
+            return Err(unsupported("a join of two topics").with_hint(
+                "join with latest(topic) or with a materialized view, or use Flink for stream-stream joins",
+            ));
+        }
+        if !left_flow.is_updating || !right_flow.is_updating {
+            self.notices.push(
+                "the join stores every record of its input, so its state grows without a bound. \
+                 Aggregate before the join, or join in a stream"
+                    .to_owned(),
+            );
+        }
+        let codecs = (
+            RowCodec::numbered(&left_flow.schema, LEFT)?,
+            RowCodec::numbered(&right_flow.schema, RIGHT)?,
+        );
+        let keys = (self.join_key(left)?, self.join_key(right)?);
+        let layout = format!(
+            "{} | {} on {}",
+            codecs.0.describe(),
+            codecs.1.describe(),
+            keys.0.codec.describe()
+        );
+        let name = self.add_stage("join", &layout);
+        let schema = schema_of(&left.plan.schema().join(right.plan.schema())?);
+        let codec = RowCodec::named(
+            &schema,
+            codecs.0.columns.iter().chain(&codecs.1.columns).map(|it| it.name.clone()),
+        )?;
+        let left = keyed(left_flow, (keys.0, codecs.0), LEFT, is_outer);
+        let right = keyed(right_flow, (keys.1, codecs.1), RIGHT, false);
+        let joined = left.merge(&right).repartition(&name).process(&name, Join { is_outer });
+        Ok(Flow::of_changes(joined, codec, schema, true))
+    }
+
+    fn lookup_join(
+        &mut self,
+        left: &Side<'_>,
+        right: &Side<'_>,
+        is_outer: bool,
+    ) -> Result<Flow<'t>> {
+        let (source, steps) = self.lookup_source(right.plan)?.ok_or_else(|| {
+            unsupported("this join in a stream").with_hint(
+                "a stream joins a topic with latest(topic) or with a materialized view, with INNER or \
+                 LEFT JOIN. Use Flink for stream-stream joins",
+            )
+        })?;
+        let table = LookupTable {
+            source,
+            steps,
+            key: self.join_key(right)?,
+            codec: RowCodec::numbered(&schema_of(right.plan.schema()), "")?,
+            metrics: Arc::clone(&self.lookup_metrics),
+            contents: Mutex::default(),
+        };
+        let mut flow = self.input(left.plan)?;
+        flow.schema = schema_of(&left.plan.schema().join(right.plan.schema())?);
+        flow.roles.resize(flow.schema.fields().len(), TimeRole::None);
+        let join = LookupJoin {
+            key: self.join_key(left)?,
+            table,
+            is_outer,
+            schema: Arc::clone(&flow.schema),
+        };
+        flow.steps.push(Arc::new(Step::Lookup(join)));
+        Ok(flow)
+    }
+
+    /// The table and the operators of `plan`, if it only filters and projects the latest rows.
+    fn lookup_source(&self, plan: &LogicalPlan) -> Result<Option<(TopicSource, Vec<Arc<Step>>)>> {
+        let (input, step) = match plan {
+            LogicalPlan::TableScan(scan) => {
+                let source =
+                    Some(self.topic_source(scan)?).filter(|it| it.table.rows != RowSource::Records);
+                return Ok(source.map(|source| (source, Vec::new())));
+            }
+            LogicalPlan::SubqueryAlias(alias) => return self.lookup_source(&alias.input),
+            LogicalPlan::Filter(it) => {
+                (&it.input, Step::Filter(self.physical(&it.predicate, it.input.schema())?))
+            }
+            LogicalPlan::Projection(it) => {
+                (&it.input, Step::Project(self.projection(&it.expr, it.input.schema())?))
+            }
+            _ => return Ok(None),
+        };
+        let mut found = self.lookup_source(input)?;
+        found.iter_mut().zip([step]).for_each(|((_, steps), step)| steps.push(Arc::new(step)));
+        Ok(found)
+    }
+}
+
+/// Keys the changes of one side by the join key, and marks them with their side.
+fn keyed<'t>(
+    flow: Flow<'t>,
+    (key, codec): (JoinKey, RowCodec),
+    side: &'static str,
+    keeps_nulls: bool,
+) -> Stream<'t, Bytes, Change> {
+    flow.finish(true, move |changes, timestamps| {
+        let rows =
+            changes.origins.iter().zip(key.of(&changes.rows)?).zip(codec.encode(&changes.rows)?);
+        let outputs = rows.filter_map(|((origin, key), row)| {
+            // The right side has no null keys, so these rows stay without a match.
+            let key = key.or(keeps_nulls.then_some(Bytes::from_static(b"null")))?;
+            let value = Change {
+                weight: origin.weight,
+                id: [side.as_bytes(), &origin.id].concat().into(),
+                row,
+            };
+            Some(BatchOutput {
+                input: origin.input,
+                key,
+                value,
+                timestamp: timestamps[origin.input],
+            })
+        });
+        Ok(outputs.collect())
+    })
+}

@@ -1,0 +1,79 @@
+//! Refuses what a view cannot run, and optimizes the rest with a fixed list of rules.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Volatility};
+use datafusion::optimizer::Optimizer;
+use datafusion::optimizer::eliminate_cross_join::EliminateCrossJoin;
+use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+use datafusion::optimizer::push_down_filter::PushDownFilter;
+use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
+use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
+use keld_sql_engine::{ErrorKind, Planned, Result, SqlError};
+
+/// The error for an operator that views lack.
+pub(super) fn unsupported(what: &str) -> SqlError {
+    ErrorKind::Unsupported.error(format!("a view cannot use {what}")).with_hint(
+        "views support filters, projections, unnest, UNION ALL, joins with latest(), grouped \
+         aggregates, TUMBLE and HOP. Apply the rest when you query the view, or use Flink",
+    )
+}
+
+/// Returns the plan to compile. DataFusion's default rules change between versions and depend on
+/// statistics, and so would the layout of the state.
+pub(super) fn optimized(planned: &Planned) -> Result<LogicalPlan> {
+    planned.plan.apply(|node| {
+        check_operator(node)?;
+        node.apply_expressions(|root| {
+            root.apply(|expr| Ok(check_expression(expr).map(|()| TreeNodeRecursion::Continue)?))
+        })
+    })?;
+    let state = &planned.state;
+    let analyzed = state.analyzer().execute_and_check(
+        planned.plan.clone(),
+        state.config_options(),
+        |_, _| {},
+    )?;
+    let optimizer = Optimizer::with_rules(vec![
+        Arc::new(SimplifyExpressions::new()),
+        Arc::new(ReplaceDistinctWithAggregate::new()),
+        Arc::new(ExtractEquijoinPredicate::new()),
+        Arc::new(EliminateCrossJoin::new()),
+        Arc::new(PushDownFilter::new()),
+        Arc::new(OptimizeProjections::new()),
+    ]);
+    Ok(optimizer.optimize(analyzed, state, |_, _| {})?)
+}
+
+fn check_operator(node: &LogicalPlan) -> Result<()> {
+    Err(unsupported(match node {
+        LogicalPlan::Sort(_) => "ORDER BY",
+        LogicalPlan::Limit(_) => "LIMIT",
+        LogicalPlan::Window(_) => "a window function (OVER)",
+        LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
+        LogicalPlan::RecursiveQuery(_) => "WITH RECURSIVE",
+        LogicalPlan::Values(_) => "VALUES",
+        LogicalPlan::EmptyRelation(_) => "a SELECT without a topic",
+        LogicalPlan::Subquery(_) => "a LATERAL subquery",
+        LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) => "EXPLAIN",
+        _ => return Ok(()),
+    }))
+}
+
+fn check_expression(expr: &Expr) -> Result<()> {
+    Err(match expr {
+        Expr::Exists(_)
+        | Expr::InSubquery(_)
+        | Expr::ScalarSubquery(_)
+        | Expr::SetComparison(_) => unsupported("a subquery in an expression"),
+        Expr::GroupingSet(_) => unsupported("GROUPING SETS, ROLLUP or CUBE"),
+        Expr::Placeholder(_) => unsupported("a parameter"),
+        Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
+            unsupported(&format!("{}(), whose result changes between calls", call.name()))
+                .with_hint("use _time for the time of a record")
+        }
+        _ => return Ok(()),
+    })
+}

@@ -1,0 +1,120 @@
+//! Turns the result of a view into the records of its topic.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::array::{ArrayRef, AsArray as _};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, SchemaRef, TimestampMicrosecondType};
+use keld_sql_engine::json_rows::unique_names;
+use keld_sql_engine::table::Metadata;
+use keld_sql_engine::types::{Column, ColumnType};
+use keld_sql_engine::{ErrorKind, Result};
+use keld_streams::BatchOutput;
+
+use crate::changes::{Changes, RowCodec};
+
+pub(crate) type OutputRecord = BatchOutput<Option<Bytes>, Option<Bytes>>;
+
+pub(super) struct Sink {
+    is_materialized: bool,
+    /// The columns that are fields of the record value.
+    fields: Vec<usize>,
+    codec: RowCodec,
+    /// The columns `_key` and `_time` of a stream, which set the record's key and timestamp.
+    key: Option<usize>,
+    time: Option<usize>,
+}
+
+impl Sink {
+    pub(super) fn new(schema: &SchemaRef, is_materialized: bool) -> Result<Self> {
+        let (mut fields, mut key, mut time) = (Vec::new(), None, None);
+        let names = unique_names(schema);
+        for (index, (name, field)) in names.iter().zip(schema.fields()).enumerate() {
+            match Metadata::named(name).filter(|_| !is_materialized) {
+                None => fields.push(index),
+                Some(Metadata::Key) => key = Some(index),
+                Some(Metadata::Time) if matches!(field.data_type(), DataType::Timestamp(..)) => {
+                    time = Some(index)
+                }
+                Some(_) => {
+                    return Err(ErrorKind::Invalid
+                        .error(format!("a stream cannot set {name}: it can set only _key, and _time to a timestamp"))
+                        .with_hint(format!("give the column another name: {name} AS source{name}")));
+                }
+            }
+        }
+        let codec = RowCodec::named(
+            &Arc::new(schema.project(&fields)?),
+            fields.iter().map(|it| names[*it].clone()),
+        )?;
+        Ok(Self { is_materialized, fields, codec, key, time })
+    }
+
+    pub(super) fn columns(&self) -> Vec<Column> {
+        self.codec.columns.clone()
+    }
+
+    pub(super) fn records(
+        &self,
+        changes: &Changes,
+        timestamps: &[i64],
+    ) -> Result<Vec<OutputRecord>> {
+        let values = self.codec.encode(&changes.rows.project(&self.fields)?)?;
+        let mut records: Vec<OutputRecord> = Vec::with_capacity(values.len());
+        for (origin, value) in changes.origins.iter().zip(values) {
+            let key = if self.is_materialized {
+                Some(record_key(&origin.id))
+            } else {
+                origin.key.clone()
+            };
+            let value = (origin.weight > 0).then_some(value);
+            records.push(BatchOutput {
+                input: origin.input,
+                key,
+                value,
+                timestamp: timestamps[origin.input],
+            });
+        }
+        let column = |index: Option<usize>, as_type: ColumnType| -> Result<Option<ArrayRef>> {
+            Ok(index.map(|index| cast(changes.rows.column(index), &as_type.arrow())).transpose()?)
+        };
+        if let Some(keys) = column(self.key, ColumnType::Text)? {
+            for (record, key) in records.iter_mut().zip(keys.as_string::<i32>()) {
+                record.key = key.map(key_bytes);
+            }
+        }
+        if let Some(times) = column(self.time, ColumnType::Timestamp)? {
+            for (record, micros) in
+                records.iter_mut().zip(times.as_primitive::<TimestampMicrosecondType>())
+            {
+                let micros = micros.filter(|micros| *micros >= 0);
+                record.timestamp = micros
+                    .ok_or_else(|| ErrorKind::Data.error("_time is null or before 1970"))?
+                    / 1000;
+            }
+        }
+        if self.is_materialized {
+            // Only the last change of a row matters, which also turns an update into one record.
+            let last: HashMap<Option<Bytes>, usize> =
+                records.iter().map(|it| it.key.clone()).zip(0..).collect();
+            let mut positions = 0..;
+            records.retain(|record| last.get(&record.key).copied() == positions.next());
+        }
+        Ok(records)
+    }
+}
+
+/// The key of a row in a materialized view. A row of `latest()` keeps its key; others have arrays.
+fn record_key(id: &Bytes) -> Bytes {
+    let text = id.starts_with(b"\"").then(|| serde_json::from_slice::<String>(id).ok()).flatten();
+    text.map_or_else(|| id.clone(), |text| key_bytes(&text))
+}
+
+/// Reverses the conversion of a binary key to the text of `_key`.
+fn key_bytes(text: &str) -> Bytes {
+    let binary = text.strip_prefix("base64:").and_then(keld_types::base64::decode);
+    let binary = binary.filter(|bytes| bytes.contains(&0) || std::str::from_utf8(bytes).is_err());
+    binary.map_or_else(|| Bytes::copy_from_slice(text.as_bytes()), Bytes::from)
+}

@@ -1,0 +1,244 @@
+//! Grouped aggregation. Each batch is aggregated before it is repartitioned by group.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::array::AsArray as _;
+use datafusion::arrow::datatypes::TimestampMicrosecondType;
+use datafusion::physical_expr::PhysicalExpr;
+use keld_sql_engine::Result;
+use keld_streams::{BatchOutput, Context, Json, ProcessError, Processor, Record};
+use serde::{Deserialize, Serialize};
+
+use super::accumulator::{self, Accumulator, Call, Value};
+use super::stateless::{self, Projection};
+use crate::changes::{Change, Changes, Origin, RowCodec};
+
+/// The JSON fields of an aggregation's rows start with this letter.
+pub(crate) const FIELD_PREFIX: &str = "a";
+
+/// The state of one group, or a change of it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct GroupState {
+    rows: i64,
+    calls: Vec<Accumulator>,
+}
+
+impl Json for GroupState {}
+
+/// The input of one call: its `FILTER` condition, and its argument.
+pub(crate) struct CallInput {
+    pub(crate) filter: Option<Arc<dyn PhysicalExpr>>,
+    pub(crate) argument: Projection,
+}
+
+/// The half of an aggregation that comes before the repartition topic.
+pub(crate) struct PartialAggregate {
+    pub(crate) keys: Projection,
+    pub(crate) key_codec: RowCodec,
+    pub(crate) inputs: Vec<CallInput>,
+    pub(crate) calls: Calls,
+    /// The key that is a bound of the window, and its distance from the start in milliseconds. The
+    /// window's start becomes the timestamp of each output.
+    pub(crate) window: Option<(usize, i64)>,
+}
+
+/// The aggregate calls of a query. As a processor, it keeps groups whose rows can change.
+///
+/// The state has `group key` → [`GroupState`], and `group key, NUL, call, NUL, value` → number of
+/// rows for the calls that keep their values. So an update costs the same in a group of any size,
+/// unless it takes back the last row with the extreme value.
+#[derive(Clone)]
+pub(crate) struct Calls(pub(crate) Arc<[Call]>);
+
+impl PartialAggregate {
+    /// Returns one change of state for each group in `changes`.
+    pub(crate) fn apply(
+        &self,
+        changes: &Changes,
+        timestamps: &[i64],
+    ) -> Result<Vec<BatchOutput<Bytes, GroupState>>> {
+        let key_values = self.key_codec.stored(&self.keys.evaluate(&changes.rows)?)?;
+        let (mut positions, mut outputs) = (HashMap::new(), Vec::new());
+        // Each origin's `input` becomes the position of its group in `outputs`.
+        let mut origins = Vec::with_capacity(changes.origins.len());
+        for (row, (key, origin)) in
+            self.key_codec.encode_keys(&key_values)?.into_iter().zip(&changes.origins).enumerate()
+        {
+            let position = *positions.entry(key).or_insert_with_key(|key| {
+                let timestamp =
+                    self.window.map_or(timestamps[origin.input], |(column, distance_ms)| {
+                        key_values
+                            .column(column)
+                            .as_primitive::<TimestampMicrosecondType>()
+                            .value(row)
+                            / 1000
+                            - distance_ms
+                    });
+                outputs.push(BatchOutput {
+                    input: origin.input,
+                    key: key.clone(),
+                    value: self.calls.empty(),
+                    timestamp,
+                });
+                outputs.len() - 1
+            });
+            outputs[position].value.rows += i64::from(origin.weight);
+            origins.push(Origin {
+                input: position,
+                weight: origin.weight,
+                id: Bytes::new(),
+                key: None,
+            });
+        }
+        for (index, (input, call)) in self.inputs.iter().zip(&*self.calls.0).enumerate() {
+            let filtered = input.filter.as_ref().map(|condition| {
+                stateless::filter(
+                    condition,
+                    Changes { rows: changes.rows.clone(), origins: origins.clone() },
+                )
+            });
+            let filtered = filtered.transpose()?;
+            let (rows, origins) =
+                filtered.as_ref().map_or((&changes.rows, &origins), |it| (&it.rows, &it.origins));
+            if origins.is_empty() {
+                continue;
+            }
+            for (value, origin) in accumulator::values(input.argument.evaluate(rows)?.column(0))?
+                .into_iter()
+                .zip(origins)
+            {
+                if let Some(value) = value {
+                    outputs[origin.input].value.calls[index].add(call, value, origin.weight.into());
+                }
+            }
+        }
+        Ok(outputs)
+    }
+}
+
+impl Calls {
+    pub(crate) fn empty(&self) -> GroupState {
+        GroupState { rows: 0, calls: vec![Accumulator::default(); self.0.len()] }
+    }
+
+    pub(crate) fn merge(&self, state: &mut GroupState, change: &GroupState) {
+        state.rows += change.rows;
+        for ((own, other), call) in state.calls.iter_mut().zip(&change.calls).zip(&*self.0) {
+            own.merge(call, other);
+        }
+    }
+
+    /// The result of a closed window, whose state holds its own distinct values.
+    pub(crate) fn close(&self, key: &Bytes, mut state: GroupState) -> Change {
+        for (accumulator, call) in state.calls.iter_mut().zip(&*self.0) {
+            std::mem::take(&mut accumulator.values)
+                .keys()
+                .for_each(|it| accumulator.count(call, it, 1));
+        }
+        Change { weight: 1, id: key.clone(), row: self.row(key, &state) }
+    }
+
+    /// The row of a group: its keys, then its results.
+    pub(crate) fn row(&self, key: &[u8], state: &GroupState) -> Bytes {
+        let keys: Vec<&serde_json::value::RawValue> =
+            serde_json::from_slice(key).unwrap_or_default();
+        let results =
+            state.calls.iter().zip(&*self.0).map(|(accumulator, call)| accumulator.result(call));
+        let values = keys.iter().map(|key| key.get().to_owned()).chain(results);
+        let fields: Vec<String> =
+            values.enumerate().map(|(at, it)| format!("\"{FIELD_PREFIX}{at}\":{it}")).collect();
+        format!("{{{}}}", fields.join(",")).into()
+    }
+
+    /// Moves the values of one call from the group's state into their own entries.
+    fn store_values(
+        call: &Call,
+        prefix: &[u8],
+        accumulator: &mut Accumulator,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        let mut lost_extreme = false;
+        for (value, weight) in std::mem::take(&mut accumulator.values) {
+            let entry = Bytes::from(
+                [prefix, &serde_json::to_vec(&value).map_err(ProcessError::new)?].concat(),
+            );
+            let before = context.get(&entry)?.map_or(0, |state| state.rows);
+            match before + weight {
+                0 => context.remove(&entry)?,
+                rows => context.put(&entry, &GroupState { rows, calls: Vec::new() })?,
+            }
+            let presence = i64::from(before + weight > 0) - i64::from(before > 0);
+            if presence != 0 {
+                accumulator.count(call, &value, presence);
+                lost_extreme |= presence < 0 && accumulator.extreme.as_ref() == Some(&value);
+            }
+        }
+        if lost_extreme {
+            accumulator.extreme = None;
+            for (entry, _) in context.with_prefix(prefix)? {
+                let value: Value =
+                    serde_json::from_slice(&entry[prefix.len()..]).map_err(ProcessError::new)?;
+                accumulator.offer(call, &value);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The key of an aggregation without `GROUP BY`, which has a row even if its input has none.
+pub(crate) const GLOBAL_KEY: &[u8] = b"[]";
+
+impl Processor for Calls {
+    type Key = Bytes;
+    type Value = GroupState;
+    type StateKey = Bytes;
+    type StateValue = GroupState;
+    type OutKey = ();
+    type OutValue = Change;
+
+    const IS_SORTED: bool = true;
+
+    fn process(
+        &self,
+        Record { key, value, timestamp }: Record<'_, Bytes, GroupState>,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        let row = |state: &GroupState| {
+            (state.rows > 0 || key == GLOBAL_KEY).then(|| self.row(key, state))
+        };
+        let mut state = context.get(key)?.unwrap_or_else(|| self.empty());
+        let before = row(&state);
+        self.merge(&mut state, value);
+        for (index, (accumulator, call)) in state.calls.iter_mut().zip(&*self.0).enumerate() {
+            if !accumulator.values.is_empty() {
+                Self::store_values(
+                    call,
+                    &[&key[..], format!("\0{index}\0").as_bytes()].concat(),
+                    accumulator,
+                    context,
+                )?;
+            }
+        }
+        if state.rows == 0 {
+            context.remove(key)?
+        } else {
+            context.put(key, &state)?
+        }
+        let after = row(&state);
+        if before == after {
+            return Ok(());
+        }
+        for (weight, row) in [(-1, before), (1, after)] {
+            if let Some(row) = row {
+                context.forward(Record {
+                    key: &(),
+                    value: &Change { weight, id: key.clone(), row },
+                    timestamp,
+                })?;
+            }
+        }
+        Ok(())
+    }
+}

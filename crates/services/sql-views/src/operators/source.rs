@@ -1,0 +1,102 @@
+//! Decodes the records of an input topic.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use datafusion::arrow::datatypes::SchemaRef;
+use keld_client::Offset;
+use keld_record::Record;
+use keld_sql_engine::decode::RecordDecoder;
+use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
+use keld_sql_engine::{ErrorKind, Result, StatementContext};
+use keld_streams::BatchInput;
+use tokio::runtime::Handle;
+
+use crate::changes::{Changes, Origin, batch_of};
+
+/// A record of an input topic, as the topology passes it.
+pub(crate) type TopicInput = BatchInput<Option<Bytes>, Option<Bytes>>;
+
+/// Lets the topology's threads wait for requests to the cluster and the registry.
+#[derive(Clone)]
+pub(crate) struct BlockingClient {
+    pub(crate) context: Arc<StatementContext>,
+    pub(crate) runtime: Handle,
+}
+
+/// The selected columns of an input table.
+#[derive(Clone)]
+pub(crate) struct TopicSource {
+    pub(crate) table: Arc<TableSpec>,
+    pub(crate) projection: Vec<usize>,
+    pub(crate) schema: SchemaRef,
+    pub(crate) client: BlockingClient,
+}
+
+/// Decoded records.
+pub(crate) struct Decoded {
+    /// One change for each record that does not delete its key.
+    pub(crate) changes: Changes,
+    /// The key of each record, if the table has the latest row per key.
+    pub(crate) keys: Vec<String>,
+}
+
+impl BlockingClient {
+    /// Runs `request` on the runtime that owns the client. Its failure is always a cluster error,
+    /// so that it is retried and never blamed on a record.
+    pub(crate) fn wait<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (sender, response) = std::sync::mpsc::channel();
+        self.runtime.spawn(async move { sender.send(request.await).ok() });
+        let result =
+            response.recv().map_err(|_| ErrorKind::Cluster.error("the server is stopping"))?;
+        result.map_err(|error| ErrorKind::Cluster.error(error.message))
+    }
+}
+
+/// The partition and the record of each input.
+pub(crate) fn records(inputs: &[TopicInput]) -> Vec<(i32, Record)> {
+    let record = |input: &TopicInput| {
+        let (partition, offset) = input.position().unwrap_or_default();
+        let (key, value, headers) =
+            (input.key.clone(), input.value.clone(), input.headers().to_vec());
+        (
+            partition,
+            Record { offset: Offset::new(offset), timestamp: input.timestamp, key, value, headers },
+        )
+    };
+    inputs.iter().map(record).collect()
+}
+
+impl TopicSource {
+    pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
+        let schemas = self.client.context.schemas();
+        let missing =
+            schemas.missing(records.iter().flat_map(|(_, it)| self.table.registry_data(it)));
+        if !missing.is_empty() {
+            let schemas = Arc::clone(schemas);
+            self.client.wait(async move { schemas.load(missing).await })?;
+        }
+        let mut decoder = RecordDecoder::new(&self.table, &self.projection, schemas)?;
+        let (mut origins, mut keys) = (Vec::with_capacity(records.len()), Vec::new());
+        for (input, (partition, record)) in records.iter().enumerate() {
+            if self.table.rows != RowSource::Records {
+                keys.push(
+                    decoder.key(record).ok_or_else(|| ErrorKind::Data.error(NO_KEY))?.into_owned(),
+                );
+            }
+            if decoder.push(*partition, record).map_err(|reason| ErrorKind::Data.error(reason))? {
+                let id = if needs_ids {
+                    format!("[{partition},{}]", record.offset).into()
+                } else {
+                    Bytes::new()
+                };
+                origins.push(Origin { input, weight: 1, id, key: record.key.clone() });
+            }
+        }
+        let rows = batch_of(&self.schema, decoder.finish()?.columns(), origins.len())?;
+        Ok(Decoded { changes: Changes { rows, origins }, keys })
+    }
+}

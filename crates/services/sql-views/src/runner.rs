@@ -1,0 +1,159 @@
+//! Follows the definitions topic, and starts and stops views to match it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_client::{Client, Offset, SharedLog};
+use keld_sql_engine::definitions::{self, Definition, Definitions};
+use keld_sql_engine::{Engine, ErrorKind, Result, Settings, StatementContext};
+use keld_transport::timer;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::statements::APPLICATION_PREFIX;
+use view_task::ViewTask;
+
+mod view_task;
+
+/// How long one Fetch request waits for a new definition.
+const LONG_POLL: Duration = Duration::from_secs(5);
+
+/// The time between attempts while the definitions topic does not exist or cannot be read.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The configuration of a [`Runner`].
+#[derive(Clone, Debug)]
+pub struct RunnerSettings {
+    /// The directory for the local copy of the views' state. It must belong to one cluster.
+    pub state_directory: PathBuf,
+    /// The processing threads per view.
+    pub threads: usize,
+    /// The time after which other runners take over the tasks of an unresponsive one.
+    pub failover_timeout: Duration,
+}
+
+/// Runs all views of a cluster with the credentials of its client.
+#[derive(Debug)]
+pub struct Runner {
+    id: String,
+    engine: Engine,
+    client: Client,
+    settings: RunnerSettings,
+}
+
+/// The running views by application ID. Dropping the sender stops a view.
+type Running = BTreeMap<String, (watch::Sender<()>, JoinHandle<()>)>;
+
+impl Runner {
+    /// Creates a runner.
+    pub fn new(engine: Engine, client: Client, settings: RunnerSettings) -> Arc<Self> {
+        Arc::new(Self {
+            id: format!("{:016x}", client.env().random.next_u64()),
+            engine,
+            client,
+            settings,
+        })
+    }
+
+    /// Runs the views until `shutdown` completes, then hands their tasks to the other runners.
+    pub async fn run(self: Arc<Self>, shutdown: impl Future<Output = ()>) {
+        let mut running = Running::new();
+        tokio::select! {
+            () = self.follow(&mut running) => {}
+            () = shutdown => {}
+        }
+        stop(running).await;
+    }
+
+    async fn follow(self: &Arc<Self>, running: &mut Running) {
+        let mut last_error = None;
+        loop {
+            let context = StatementContext::new(&self.client, Settings::default());
+            let error = loop {
+                match self.apply_and_wait(&context, running).await {
+                    Ok(()) => last_error = None,
+                    Err(error) => break error,
+                }
+            };
+            if last_error.as_ref() != Some(&error) {
+                tracing::warn!(%error, "cannot read the definitions of views");
+            }
+            last_error = Some(error);
+            timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+        }
+    }
+
+    /// Applies the current definitions, and waits until they may have changed.
+    async fn apply_and_wait(
+        self: &Arc<Self>,
+        context: &StatementContext,
+        running: &mut Running,
+    ) -> Result<()> {
+        let range = match context.offsets_now(definitions::TOPIC).await {
+            Err(error) if error.kind == ErrorKind::UnknownTable => None,
+            snapshot => snapshot?.ranges.pop(),
+        };
+        let Some(range) = range else {
+            stop(std::mem::take(running)).await;
+            timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+            return Ok(());
+        };
+        self.apply(definitions::read_table(context, definitions::TOPIC).await?, running).await;
+        // Nothing else uses these connections, so a waiting Fetch request blocks nothing.
+        let (log, end) =
+            (SharedLog::sharing(context.client(), range.partition, 1), Offset::new(range.end));
+        while log.read(end, LONG_POLL).await?.next == end {}
+        Ok(())
+    }
+
+    async fn apply(self: &Arc<Self>, definitions: Definitions, running: &mut Running) {
+        let views = definitions
+            .into_iter()
+            .filter_map(|(name, Definition { view, .. })| Some((name, view?)));
+        let wanted: BTreeMap<_, _> = views
+            .filter(|(_, it)| !it.is_dropped)
+            .map(|it| (it.1.application.clone(), it))
+            .collect();
+        let (kept, dropped) =
+            std::mem::take(running).into_iter().partition(|(it, _)| wanted.contains_key(it));
+        *running = kept;
+        stop(dropped).await;
+        self.remove_state(|application| !wanted.contains_key(application));
+        for (application, (name, view)) in wanted {
+            running.entry(application).or_insert_with(|| {
+                let (sender, stop) = watch::channel(());
+                (
+                    sender,
+                    tokio::spawn(ViewTask { runner: Arc::clone(self), name, view, stop }.run()),
+                )
+            });
+        }
+    }
+
+    /// Removes the local state of dropped views, also of those dropped while no runner was running.
+    fn remove_state(&self, is_dropped: impl Fn(&str) -> bool) {
+        for entry in
+            std::fs::read_dir(&self.settings.state_directory).into_iter().flatten().flatten()
+        {
+            if entry
+                .file_name()
+                .to_str()
+                .is_some_and(|it| it.starts_with(APPLICATION_PREFIX) && is_dropped(it))
+                && let Err(error) = std::fs::remove_dir_all(entry.path())
+            {
+                tracing::warn!(%error, path = %entry.path().display(), "cannot remove the state of a dropped view");
+            }
+        }
+    }
+}
+
+async fn stop(running: Running) {
+    let tasks: Vec<JoinHandle<()>> = running.into_values().map(|(_, task)| task).collect();
+    for task in tasks {
+        if let Err(error) = task.await {
+            tracing::error!(%error, "the task of a view panicked");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! `keld-sql`: runs SQL statements on topics, and serves views and PostgreSQL clients.
+//!
+//! `keld sql` replaces itself with this executable, which is separate so that building `keld` does
+//! not compile DataFusion and a query cannot exhaust a broker's memory.
+
+use std::io::IsTerminal as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+use keld_cli::SqlArgs;
+use keld_client::Client;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::sql_process;
+use keld_ops::sql_tunnel::{self, TunnelNetwork};
+use keld_sql_engine::{Engine, STACK_BYTES, Settings, SqlError};
+use keld_terminal::stdio::Terminal;
+
+mod events;
+mod executor;
+mod output;
+mod postgres;
+mod script;
+mod server;
+mod shell;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Run SQL on topics.
+#[derive(Debug, Parser)]
+#[command(name = "keld-sql", bin_name = "keld sql", version)]
+struct Arguments {
+    #[command(flatten)]
+    sql: SqlArgs,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse().sql;
+    // The main thread's stack is too small to plan a deeply nested statement.
+    let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
+        let mut terminal = Terminal::process();
+        let outcome = run(&arguments, &mut terminal);
+        keld_cli::finish(&mut terminal, outcome)
+    });
+    // A panic has already printed its message.
+    let code = worker.ok().and_then(|worker| worker.join().ok());
+    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
+}
+
+fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_stack_size(STACK_BYTES)
+        .enable_all()
+        .build()?;
+    if arguments.exit_with_parent {
+        runtime.spawn_blocking(|| {
+            std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
+            std::process::exit(0);
+        });
+    }
+    arguments.warnings().into_iter().for_each(|warning| terminal.error(warning));
+    let outcome = run_on(&runtime, arguments, terminal);
+    // Waiting would block on the task that reads standard input.
+    runtime.shutdown_background();
+    outcome
+}
+
+fn run_on(
+    runtime: &tokio::runtime::Runtime,
+    arguments: &SqlArgs,
+    terminal: &mut Terminal,
+) -> Outcome {
+    let client = runtime.block_on(async { client(arguments) })?;
+    let engine = Engine::new((arguments.memory_limit as usize) << 20).map_err(failure)?;
+    let mut settings = Settings::default();
+    settings.skip_bad_records = arguments.skip_bad_records;
+    settings.timeout_max =
+        Some(Duration::from_secs(arguments.timeout.into())).filter(|it| !it.is_zero());
+    if arguments.server.serve {
+        return runtime.block_on(server::run(arguments, engine, client, settings, terminal));
+    }
+    let env = client.env().clone();
+    let session = engine.session(client, "keld", settings).map_err(failure)?;
+    let executor = executor::Executor { session, is_read_only: arguments.read_only };
+    if arguments.events {
+        runtime.block_on(events::run(executor, arguments.format(), &env, terminal));
+        return Ok(());
+    }
+    let mut runner = script::ScriptRunner { executor, arguments, env, terminal };
+    if arguments.statements.is_none() && arguments.file.is_none() && std::io::stdin().is_terminal()
+    {
+        return shell::run(runtime, &mut runner);
+    }
+    runtime.block_on(runner.run(&script::read(arguments)?))
+}
+
+fn client(arguments: &SqlArgs) -> Result<Client, Failure> {
+    let mut env = keld_client::runtime::tokio_env()?;
+    let Ok(tunnel) = std::env::var(sql_tunnel::VARIABLE) else { return arguments.client(&env) };
+    let registry = sql_process::inherited_registry(&env);
+    let invalid = || Failure::failed(format!("{} is invalid", sql_tunnel::VARIABLE));
+    env.network = TunnelNetwork::parse(&tunnel).ok_or_else(invalid)?;
+    Ok(arguments.client(&env)?.with_schema_registry(registry))
+}
+
+fn failure(error: SqlError) -> Failure {
+    let failure = Failure::failed(error.message);
+    error.hint.into_iter().fold(failure, Failure::with_hint)
+}

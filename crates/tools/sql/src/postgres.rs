@@ -1,0 +1,119 @@
+//! The server for PostgreSQL clients. `pgwire` supplies the messages and the TLS negotiation.
+//!
+//! Its query handlers are not used, because they buffer whole results and cannot cancel a query
+//! that has started to send rows.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use keld_cli::SqlArgs;
+use keld_client::Client;
+use keld_ops::command_error::Failure;
+use keld_sql_engine::{Engine, Settings};
+use pgwire::tokio::TlsAcceptor;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::net::TcpListener;
+use tokio::sync::{Notify, Semaphore};
+
+use authentication::Authentication;
+
+mod authentication;
+mod connection;
+mod encoding;
+mod portal;
+mod socket;
+mod startup;
+
+/// The most sessions. As many connections again may be starting, so that they can be told why they
+/// are refused, and so that cancel requests get through.
+const SESSIONS_MAX: usize = 200;
+
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The state that all connections share.
+pub(crate) struct Server {
+    engine: Engine,
+    settings: Settings,
+    is_read_only: bool,
+    authentication: Authentication,
+    tls: Option<TlsAcceptor>,
+    /// The sessions by process ID and secret key, for cancel requests.
+    sessions: Mutex<HashMap<(i32, i32), Arc<Notify>>>,
+}
+
+impl Server {
+    pub(crate) async fn bind(
+        arguments: &SqlArgs,
+        engine: Engine,
+        client: Client,
+        settings: Settings,
+    ) -> Result<(Arc<Self>, TcpListener), Failure> {
+        let options = &arguments.server;
+        let files = options.tls_certificate.as_deref().zip(options.tls_key.as_deref());
+        let tls = files.map(|(certificate, key)| tls_acceptor(certificate, key)).transpose()?;
+        let listener = TcpListener::bind(&options.listen).await.map_err(|error| {
+            Failure::failed(format!("cannot listen on {}: {error}", options.listen)).with_hint(
+                "choose another address with --listen, or --listen none to run only views",
+            )
+        })?;
+        let is_local = listener.local_addr()?.ip().is_loopback();
+        let authentication =
+            Authentication::new(client, is_local, tls.is_some(), options.allow_anonymous)?;
+        let server = Self {
+            engine,
+            settings,
+            is_read_only: arguments.read_only,
+            authentication,
+            tls,
+            sessions: Mutex::default(),
+        };
+        Ok((Arc::new(server), listener))
+    }
+
+    pub(crate) async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let connections = Arc::new(Semaphore::new(2 * SESSIONS_MAX));
+        while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
+            match listener.accept().await {
+                Ok((stream, peer)) => {
+                    let server = Arc::clone(&self);
+                    tokio::spawn(async move {
+                        if let Err(error) = startup::serve(&server, stream).await {
+                            tracing::debug!(%error, %peer, "a connection failed");
+                        }
+                        drop(permit);
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+        }
+    }
+}
+
+#[expect(
+    deprecated,
+    reason = "the rest of Keld also uses ring, which has no post-quantum key exchange"
+)]
+fn tls_acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Failure> {
+    let invalid = |path: &Path, error: &dyn std::error::Error| {
+        Failure::failed(format!("cannot use {}: {error}", path.display()))
+            .with_hint("--tls-certificate and --tls-key need PEM files that belong together, and a key without a password")
+    };
+    let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
+    let chain = chain.map_err(|error| invalid(certificate, &error))?;
+    let private = PrivateKeyDer::from_pem_file(key).map_err(|error| invalid(key, &error))?;
+    let builder = rustls::ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ));
+    let config = builder
+        .with_safe_default_protocol_versions()
+        .and_then(|it| it.with_no_client_auth().with_single_cert(chain, private));
+    let mut config = config.map_err(|error| invalid(certificate, &error))?;
+    config.alpn_protocols = vec![b"postgresql".to_vec()];
+    Ok(Arc::new(config).into())
+}

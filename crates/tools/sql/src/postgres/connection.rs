@@ -1,0 +1,263 @@
+//! The simple and the extended query protocol of an authenticated session.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+
+use keld_sql_engine::ErrorKind;
+use keld_sql_engine::statement::{self, Statement, TransactionCommand};
+use pgwire::api::results::FieldInfo;
+use pgwire::messages::data::{NoData, ParameterDescription, RowDescription};
+use pgwire::messages::extendedquery::{
+    Bind, BindComplete, CloseComplete, Describe, Parse, ParseComplete, TARGET_TYPE_BYTE_STATEMENT,
+};
+use pgwire::messages::response::{
+    CommandComplete, EmptyQueryResponse, ReadyForQuery, TransactionStatus,
+};
+use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+
+use super::encoding;
+use super::portal::{Portal, Prepared};
+use super::socket::{Failed, Socket, closed};
+use crate::executor::{Executor, Response, writes};
+
+const PREPARED_MAX: usize = 1000;
+
+/// Each open portal can hold a running query with its own broker connections.
+const PORTALS_MAX: usize = 16;
+
+pub(super) struct Connection {
+    socket: Socket,
+    executor: Executor,
+    /// By name. The unnamed statement and portal have the empty name.
+    prepared: HashMap<String, Arc<Prepared>>,
+    portals: HashMap<String, Portal>,
+    /// Whether the client has sent `BEGIN`. That only keeps portals open: each statement has its
+    /// own snapshot, and an error does not abort the block.
+    is_in_transaction: bool,
+}
+
+fn missing(what: &str, name: &str) -> Failed {
+    Failed::new(
+        if what == "portal" { "34000" } else { "26000" },
+        format!("{what} \"{name}\" does not exist"),
+    )
+}
+
+fn check_room<T>(
+    open: &HashMap<String, T>,
+    name: &str,
+    max: usize,
+    what: &str,
+) -> Result<(), Failed> {
+    if open.len() >= max && !open.contains_key(name) {
+        return Err(ErrorKind::Limit
+            .error(format!("a session can have at most {max} {what}"))
+            .into());
+    }
+    Ok(())
+}
+
+impl Connection {
+    pub(super) fn new(socket: Socket, executor: Executor) -> Self {
+        Self {
+            socket,
+            executor,
+            prepared: HashMap::new(),
+            portals: HashMap::new(),
+            is_in_transaction: false,
+        }
+    }
+
+    /// Processes messages until the client leaves. `watcher` is a second handle of the socket.
+    pub(super) async fn run(mut self, cancel: &Notify, watcher: &TcpStream) -> io::Result<()> {
+        self.ready().await?;
+        let mut skips_to_sync = false;
+        while let Some(message) = self.socket.receive().await? {
+            let ends_cycle = matches!(message, Frontend::Query(_) | Frontend::Sync(_));
+            match message {
+                Frontend::Terminate(_) => break,
+                Frontend::Sync(_) => skips_to_sync = false,
+                _ if skips_to_sync => continue,
+                _ => {}
+            }
+            let handled = tokio::select! {
+                biased;
+                () = cancel.notified() => Err(ErrorKind::Canceled.error("canceling statement due to user request").into()),
+                handled = self.handle(message) => handled,
+                () = closed(watcher) => break,
+            };
+            match handled {
+                Ok(()) => {}
+                Err(Failed::Connection(error)) => return Err(error),
+                Err(Failed::Statement(error)) => {
+                    self.socket.send(Backend::ErrorResponse((*error).into())).await?;
+                    self.socket.flush().await?;
+                    skips_to_sync = !ends_cycle;
+                }
+            }
+            if ends_cycle {
+                self.ready().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn ready(&mut self) -> io::Result<()> {
+        if !self.is_in_transaction {
+            self.portals.clear();
+        }
+        let status = if self.is_in_transaction {
+            TransactionStatus::Transaction
+        } else {
+            TransactionStatus::Idle
+        };
+        self.socket.send(Backend::ReadyForQuery(ReadyForQuery::new(status))).await?;
+        self.socket.flush().await
+    }
+
+    async fn handle(&mut self, message: Frontend) -> Result<(), Failed> {
+        let response = match message {
+            Frontend::Query(query) => return self.simple_query(&query.query).await,
+            Frontend::Describe(describe) => return self.describe(describe).await,
+            Frontend::Execute(execute) => {
+                // The portal is put back only after success, so a failed or canceled query stops.
+                let name = execute.name.unwrap_or_default();
+                let mut portal =
+                    self.portals.remove(&name).ok_or_else(|| missing("portal", &name))?;
+                let limit = usize::try_from(execute.max_rows)
+                    .ok()
+                    .filter(|it| *it > 0)
+                    .unwrap_or(usize::MAX);
+                self.execute(&mut portal, limit).await?;
+                self.portals.insert(name, portal);
+                return Ok(());
+            }
+            Frontend::Parse(parse) => {
+                self.parse(parse).map(|()| Backend::ParseComplete(ParseComplete::new()))?
+            }
+            Frontend::Bind(bind) => {
+                self.bind(bind).map(|()| Backend::BindComplete(BindComplete::new()))?
+            }
+            Frontend::Close(close) => {
+                let name = close.name.unwrap_or_default();
+                match close.target_type {
+                    TARGET_TYPE_BYTE_STATEMENT => drop(self.prepared.remove(&name)),
+                    _ => drop(self.portals.remove(&name)),
+                }
+                Backend::CloseComplete(CloseComplete::new())
+            }
+            Frontend::Flush(_) => return Ok(self.socket.flush().await?),
+            Frontend::Sync(_) => return Ok(()),
+            _ => return Err(Failed::new("08P01", "unexpected message")),
+        };
+        Ok(self.socket.send(response).await?)
+    }
+
+    async fn simple_query(&mut self, script: &str) -> Result<(), Failed> {
+        let statements = statement::parse(script)?;
+        if statements.is_empty() {
+            self.socket.send(Backend::EmptyQueryResponse(EmptyQueryResponse::new())).await?;
+        }
+        for statement in statements {
+            let bind = Bind::new(None, None, Vec::new(), Vec::new(), Vec::new());
+            let mut portal = Portal::new(Prepared::new(Some(statement), Vec::new()), bind);
+            if let Some(fields) = portal.start(&mut self.executor).await? {
+                self.socket.send(row_description(Some(&fields))).await?;
+            }
+            self.execute(&mut portal, usize::MAX).await?;
+        }
+        Ok(())
+    }
+
+    fn parse(&mut self, parse: Parse) -> Result<(), Failed> {
+        let (name, mut statements) =
+            (parse.name.unwrap_or_default(), statement::parse(&parse.query)?);
+        if statements.len() > 1 {
+            return Err(ErrorKind::Syntax
+                .error("a prepared statement must be a single statement")
+                .into());
+        }
+        check_room(&self.prepared, &name, PREPARED_MAX, "prepared statements")?;
+        self.prepared.insert(name, Prepared::new(statements.pop(), parse.type_oids));
+        Ok(())
+    }
+
+    fn bind(&mut self, bind: Bind) -> Result<(), Failed> {
+        let (name, statement) = (
+            bind.portal_name.clone().unwrap_or_default(),
+            bind.statement_name.as_deref().unwrap_or_default(),
+        );
+        let prepared = Arc::clone(
+            self.prepared.get(statement).ok_or_else(|| missing("prepared statement", statement))?,
+        );
+        check_room(&self.portals, &name, PORTALS_MAX, "open cursors")?;
+        self.portals.insert(name, Portal::new(prepared, bind));
+        Ok(())
+    }
+
+    async fn describe(&mut self, describe: Describe) -> Result<(), Failed> {
+        let name = describe.name.unwrap_or_default();
+        let fields = if describe.target_type == TARGET_TYPE_BYTE_STATEMENT {
+            let prepared =
+                self.prepared.get(&name).ok_or_else(|| missing("prepared statement", &name))?;
+            let (parameters, schema) = prepared.describe(&mut self.executor).await?;
+            let types =
+                parameters.iter().map(|parameter| parameter.postgres_type().oid()).collect();
+            self.socket
+                .send(Backend::ParameterDescription(ParameterDescription::new(types)))
+                .await?;
+            schema.map(|schema| encoding::fields(&schema, &[])).transpose()?
+        } else {
+            self.portals
+                .get_mut(&name)
+                .ok_or_else(|| missing("portal", &name))?
+                .start(&mut self.executor)
+                .await?
+        };
+        Ok(self.socket.send(row_description(fields.as_deref())).await?)
+    }
+
+    async fn execute(&mut self, portal: &mut Portal, limit: usize) -> Result<(), Failed> {
+        if portal.start(&mut self.executor).await?.is_some() {
+            return portal.send_rows(&mut self.socket, limit).await;
+        }
+        let Some(statement) = &portal.prepared.statement else {
+            return Ok(self
+                .socket
+                .send(Backend::EmptyQueryResponse(EmptyQueryResponse::new()))
+                .await?);
+        };
+        match statement {
+            Statement::Transaction(command) => {
+                self.is_in_transaction = *command == TransactionCommand::Begin
+            }
+            Statement::Deallocate(Some(name)) => drop(self.prepared.remove(name)),
+            Statement::Deallocate(None) => self.prepared.clear(),
+            _ if self.is_in_transaction && writes(statement) => {
+                return Err(Failed::new(
+                    "25001",
+                    "CREATE and DROP cannot be rolled back, so they cannot run inside a transaction block: turn on autocommit",
+                ));
+            }
+            _ => {}
+        }
+        let context = self.executor.session.begin();
+        if let Response::Done(tag) = self.executor.execute(&context, statement).await? {
+            self.socket.warn(context.progress().notices()).await?;
+            self.socket.send(Backend::CommandComplete(CommandComplete::new(tag))).await?;
+        }
+        Ok(())
+    }
+}
+
+fn row_description(fields: Option<&Vec<FieldInfo>>) -> Backend {
+    match fields {
+        Some(fields) => {
+            Backend::RowDescription(RowDescription::new(fields.iter().map(Into::into).collect()))
+        }
+        None => Backend::NoData(NoData::new()),
+    }
+}

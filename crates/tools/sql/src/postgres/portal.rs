@@ -1,0 +1,156 @@
+//! Prepared statements, and portals: statements with their parameters and their running query.
+
+use std::sync::{Arc, OnceLock};
+
+use arrow_pg::datatypes::encode_recordbatch;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use keld_sql_engine::statement::{Query, Statement};
+use keld_sql_engine::table::Tables;
+use keld_sql_engine::{Planned, Rows, SqlError, StatementContext};
+use pgwire::api::results::FieldInfo;
+use pgwire::messages::PgWireBackendMessage as Backend;
+use pgwire::messages::extendedquery::{Bind, PortalSuspended};
+use pgwire::messages::response::CommandComplete;
+
+use super::encoding::{self, Parameter};
+use super::socket::{Failed, Socket};
+use crate::executor::{Executor, Response, returns_rows};
+
+/// A parsed statement.
+pub(super) struct Prepared {
+    /// `None` for an empty statement.
+    pub(super) statement: Option<Statement>,
+    declared_types: Vec<u32>,
+    /// The tables as they were first planned. Clients keep the result's types, so a new sample
+    /// must not change them.
+    tables: OnceLock<Tables>,
+}
+
+pub(super) struct Portal {
+    pub(super) prepared: Arc<Prepared>,
+    bind: Bind,
+    running: Option<Running>,
+}
+
+/// A result that has not been sent completely.
+struct Running {
+    rows: Rows,
+    fields: Arc<Vec<FieldInfo>>,
+    /// The rows that the last row limit left over.
+    rest: Option<RecordBatch>,
+}
+
+impl Prepared {
+    pub(super) fn new(statement: Option<Statement>, declared_types: Vec<u32>) -> Arc<Self> {
+        Arc::new(Self { statement, declared_types, tables: OnceLock::new() })
+    }
+
+    async fn plan(
+        &self,
+        executor: &mut Executor,
+        context: &Arc<StatementContext>,
+        query: &Query,
+    ) -> Result<(Planned, Vec<Parameter>), Failed> {
+        let none = Tables::new();
+        let planning = executor.session.plan(context, query, self.tables.get().unwrap_or(&none));
+        let planned = context.within_timeout(planning).await?;
+        if !query.is_catalog() {
+            self.tables.get_or_init(|| planned.tables.clone());
+        }
+        let parameters = Parameter::all(&planned.plan, &self.declared_types)?;
+        Ok((planned, parameters))
+    }
+
+    /// The parameters, and the columns if the statement returns rows.
+    pub(super) async fn describe(
+        &self,
+        executor: &mut Executor,
+    ) -> Result<(Vec<Parameter>, Option<SchemaRef>), Failed> {
+        let context = executor.session.begin();
+        Ok(match self.statement.as_ref().filter(|it| returns_rows(it)) {
+            Some(Statement::Query(query)) => {
+                let (planned, parameters) = self.plan(executor, &context, query).await?;
+                (parameters, Some(Arc::clone(planned.plan.schema().inner())))
+            }
+            Some(other) => match executor.execute(&context, other).await? {
+                Response::Rows(rows) => (Vec::new(), Some(rows.schema())),
+                Response::Done(_) => (Vec::new(), None),
+            },
+            None => (Vec::new(), None),
+        })
+    }
+}
+
+impl Portal {
+    pub(super) fn new(prepared: Arc<Prepared>, bind: Bind) -> Self {
+        Self { prepared, bind, running: None }
+    }
+
+    /// Starts the statement if it returns rows, and returns its columns.
+    pub(super) async fn start(
+        &mut self,
+        executor: &mut Executor,
+    ) -> Result<Option<Arc<Vec<FieldInfo>>>, Failed> {
+        let statement = self.prepared.statement.as_ref().filter(|it| returns_rows(it));
+        if let (None, Some(statement)) = (&self.running, statement) {
+            let context = executor.session.begin();
+            let rows = match statement {
+                Statement::Query(query) => {
+                    let (planned, parameters) =
+                        self.prepared.plan(executor, &context, query).await?;
+                    let mut plan = planned.plan;
+                    if !(parameters.is_empty() && self.bind.parameters.is_empty()) {
+                        plan = plan
+                            .with_param_values(encoding::parameter_values(&parameters, &self.bind)?)
+                            .map_err(SqlError::from)?;
+                    }
+                    context.within_timeout(Planned { plan, ..planned }.run(&context)).await?
+                }
+                other => match executor.execute(&context, other).await? {
+                    Response::Rows(rows) => rows,
+                    Response::Done(_) => return Ok(None),
+                },
+            };
+            let fields = encoding::fields(&rows.schema(), &self.bind.result_column_format_codes)?;
+            self.running = Some(Running { rows, fields, rest: None });
+        }
+        Ok(self.running.as_ref().map(|running| Arc::clone(&running.fields)))
+    }
+
+    /// Sends up to `limit` rows of a started statement.
+    pub(super) async fn send_rows(
+        &mut self,
+        socket: &mut Socket,
+        limit: usize,
+    ) -> Result<(), Failed> {
+        let Some(Running { rows, fields, rest }) = &mut self.running else { return Ok(()) };
+        let mut sent = 0;
+        while sent < limit {
+            let batch = match rest.take() {
+                Some(batch) => batch,
+                None => match rows.next().await? {
+                    Some(batch) => encoding::sendable(&batch)?,
+                    None => {
+                        socket.warn(rows.progress().notices()).await?;
+                        return Ok(socket
+                            .send(Backend::CommandComplete(CommandComplete::new(format!(
+                                "SELECT {sent}"
+                            ))))
+                            .await?);
+                    }
+                },
+            };
+            let count = batch.num_rows().min(limit - sent);
+            *rest =
+                (count < batch.num_rows()).then(|| batch.slice(count, batch.num_rows() - count));
+            for row in encode_recordbatch(Arc::clone(fields), batch.slice(0, count)) {
+                socket.send(Backend::DataRow(row?)).await?;
+            }
+            sent += count;
+        }
+        // A client with a row limit may never fetch the rest.
+        socket.warn(rows.progress().notices()).await?;
+        Ok(socket.send(Backend::PortalSuspended(PortalSuspended::new())).await?)
+    }
+}

@@ -1,0 +1,172 @@
+//! The start of a connection: TLS, authentication, and cancel requests.
+
+use std::io;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use keld_sql_engine::{Result, Settings};
+use pgwire::api::{ClientInfo as _, PgWireConnectionState};
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, ParameterStatus, SecretKey, Startup,
+};
+use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as Frontend};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+
+use super::connection::Connection;
+use super::socket::Socket;
+use super::{SESSIONS_MAX, Server};
+use crate::executor::Executor;
+
+/// The time within which a client must have authenticated.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The settings that PostgreSQL reports to every client.
+const REPORTED: [&str; 8] = [
+    "server_version",
+    "server_encoding",
+    "client_encoding",
+    "DateStyle",
+    "IntervalStyle",
+    "TimeZone",
+    "integer_datetimes",
+    "standard_conforming_strings",
+];
+
+/// A session's entry in [`Server::sessions`], which dropping removes.
+struct Registration<'s> {
+    server: &'s Server,
+    key: (i32, i32),
+}
+
+impl Server {
+    fn sessions(&self) -> MutexGuard<'_, std::collections::HashMap<(i32, i32), Arc<Notify>>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.server.sessions().remove(&self.key);
+    }
+}
+
+/// Serves one connection to its end.
+pub(super) async fn serve(server: &Server, stream: TcpStream) -> io::Result<()> {
+    let stream = stream.into_std()?;
+    let (watcher, stream) =
+        (TcpStream::from_std(stream.try_clone()?)?, TcpStream::from_std(stream)?);
+    let started = tokio::time::timeout(STARTUP_TIMEOUT, start(server, stream)).await;
+    let Some((mut socket, executor, key)) = started.map_err(io::Error::other)?? else {
+        return Ok(());
+    };
+    let (cancel, _registration) = (Arc::new(Notify::new()), Registration { server, key });
+    let is_admitted = {
+        let mut sessions = server.sessions();
+        sessions.len() < SESSIONS_MAX && sessions.insert(key, Arc::clone(&cancel)).is_none()
+    };
+    if !is_admitted {
+        return socket
+            .refuse("53300", format!("the server already has {SESSIONS_MAX} sessions"))
+            .await;
+    }
+    socket.send(Backend::Authentication(Authentication::Ok)).await?;
+    for name in REPORTED {
+        let value = executor.session.settings.show(&name.to_lowercase()).unwrap_or_default();
+        socket.send(Backend::ParameterStatus(ParameterStatus::new(name.to_owned(), value))).await?;
+    }
+    socket.send(Backend::BackendKeyData(BackendKeyData::new(key.0, SecretKey::I32(key.1)))).await?;
+    Connection::new(socket, executor).run(&cancel, &watcher).await
+}
+
+/// Returns `None` after a cancel request, and after the client has been told why it is refused.
+async fn start(
+    server: &Server,
+    stream: TcpStream,
+) -> io::Result<Option<(Socket, Executor, (i32, i32))>> {
+    let Some(framed) = pgwire::tokio::server::negotiate_tls(stream, server.tls.clone()).await?
+    else {
+        return Ok(None);
+    };
+    let mut socket = Socket { framed };
+    let startup = match socket.receive().await? {
+        Some(Frontend::Startup(startup)) => startup,
+        Some(Frontend::CancelRequest(request)) => {
+            let key = request.secret_key.as_i32().map(|secret| (request.pid, secret));
+            key.and_then(|key| server.sessions().get(&key).cloned())
+                .inspect(|it| it.notify_waiters());
+            return Ok(None);
+        }
+        _ => return Ok(None),
+    };
+    pgwire::api::auth::protocol_negotiation(&mut socket.framed, &startup)
+        .await
+        .map_err(io::Error::other)?;
+    socket.framed.set_state(PgWireConnectionState::AuthenticationInProgress);
+    let peer = socket.framed.socket_addr();
+    if server.tls.is_some() && !socket.framed.is_secure() && !peer.ip().to_canonical().is_loopback()
+    {
+        return socket
+            .refuse("28000", "this server requires TLS: set sslmode=require".to_owned())
+            .await
+            .map(|()| None);
+    }
+    let (user, mut password) =
+        (startup.parameters.get("user").map_or("", String::as_str), String::new());
+    if server.authentication.needs_password() {
+        socket.send(Backend::Authentication(Authentication::CleartextPassword)).await?;
+        socket.flush().await?;
+        let Some(Frontend::PasswordMessageFamily(message)) = socket.receive().await? else {
+            return Ok(None);
+        };
+        password = message.into_password().map_err(io::Error::other)?.password;
+    }
+    let client = match server.authentication.log_in(user, &password).await {
+        Ok(client) => client,
+        Err(error) => {
+            tracing::info!(%error, ?user, %peer, "authentication failed");
+            let code = if error.is_retriable() { "08006" } else { "28P01" };
+            return socket
+                .refuse(code, format!("authentication failed for user {user}: {error}"))
+                .await
+                .map(|()| None);
+        }
+    };
+    let random = client.env().random.next_u64();
+    let mut settings = server.settings.clone();
+    match apply_parameters(&startup, &mut settings)
+        .and_then(|()| server.engine.session(client, user, settings))
+    {
+        Ok(session) => {
+            socket.framed.set_state(PgWireConnectionState::ReadyForQuery);
+            let key = ((random >> 33) as i32, random as i32);
+            Ok(Some((socket, Executor { session, is_read_only: server.is_read_only }, key)))
+        }
+        Err(error) => socket.refuse(error.kind.code(), error.message).await.map(|()| None),
+    }
+}
+
+/// Applies the settings of the startup message, including those in `options=-c name=value`.
+fn apply_parameters(startup: &Startup, settings: &mut Settings) -> Result<()> {
+    for (name, value) in &startup.parameters {
+        match name.to_lowercase().as_str() {
+            // The server reports its own values for these, as PostgreSQL does when it cannot use
+            // the client's. JDBC always sends the time zone of its host.
+            "user" | "database" | "timezone" | "client_encoding" => {}
+            "options" => {
+                for option in value
+                    .split_whitespace()
+                    .map(|it| it.trim_start_matches("-c").trim_start_matches("--"))
+                {
+                    if !option.is_empty() {
+                        let (name, value) = option.split_once('=').unwrap_or((option, ""));
+                        settings.set(&name.to_lowercase(), Some(value))?;
+                    }
+                }
+            }
+            name if name.starts_with("_pq_.") => {}
+            name => settings.set(name, Some(value))?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,74 @@
+//! `keld sql --serve`: runs the views, and accepts PostgreSQL clients.
+
+use std::time::Duration;
+
+use keld_cli::SqlArgs;
+use keld_client::Client;
+use keld_ops::command_error::Outcome;
+use keld_sql_engine::{Engine, Settings};
+use keld_sql_views::{Runner, RunnerSettings};
+use keld_terminal::stdio::Terminal;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing::level_filters::LevelFilter;
+
+use crate::postgres::Server;
+
+const CONNECT_BACKOFF: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(
+    arguments: &SqlArgs,
+    engine: Engine,
+    client: Client,
+    settings: Settings,
+    terminal: &mut Terminal,
+) -> Outcome {
+    // Beside `keld dev`, the terminal belongs to the broker.
+    let level = if arguments.exit_with_parent { LevelFilter::WARN } else { LevelFilter::INFO };
+    tracing_subscriber::fmt()
+        .with_max_level(level)
+        .with_ansi(false)
+        .with_writer(std::io::stderr)
+        .try_init()
+        .ok();
+    let (mut interrupt, mut terminate) =
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut shutdown = std::pin::pin!(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    });
+    let options = &arguments.server;
+    if options.listen != "none" {
+        let (server, listener) =
+            Server::bind(arguments, engine.clone(), client.clone(), settings).await?;
+        terminal.line(format!("Listening for PostgreSQL clients on {}", listener.local_addr()?));
+        terminal.flush();
+        tokio::spawn(server.accept(listener));
+    }
+    let cluster_id = tokio::select! {
+        id = cluster_id(&client) => id?,
+        () = &mut shutdown => return Ok(()),
+    };
+    let root = options.state_dir.clone().unwrap_or_else(|| std::env::temp_dir().join("keld-sql"));
+    let settings = RunnerSettings {
+        state_directory: root
+            .join(cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_")),
+        threads: options.threads.into(),
+        failover_timeout: Duration::from_secs(options.failover_timeout.into()),
+    };
+    Runner::new(engine, client, settings).run(shutdown).await;
+    Ok(())
+}
+
+/// Waits for the cluster, which may start after this process.
+async fn cluster_id(client: &Client) -> Result<String, keld_client::ClientError> {
+    loop {
+        match client.refresh_topics([], false).await {
+            Ok(metadata) => return Ok(metadata.cluster_id.clone().unwrap_or_default()),
+            Err(error) if error.is_retriable() => tracing::warn!(%error, "waiting for the cluster"),
+            Err(error) => return Err(error),
+        }
+        tokio::time::sleep(CONNECT_BACKOFF).await;
+    }
+}
