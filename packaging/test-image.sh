@@ -36,6 +36,8 @@ start $enter "$@"
 tool "kafka-topics.sh --bootstrap-server :9092 --list" | grep -q orders
 test "$("$client" -b localhost:9092 -C -t orders -o beginning -e -q)" = kept
 test "$(stat -c %u "$root/var/lib/kafka/data/orders-0")" = "${user%:*}"
+step query with keld-sql
+test "$(tool "keld sql --json 'select count(*) as n from orders'")" = '{"n":1}'
 stop
 step start with the variables of a Compose file
 mount -o remount,bind,rw "$root"

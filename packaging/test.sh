@@ -53,6 +53,8 @@ step start
 start
 keld topic create orders
 echo kept | keld produce orders
+step query with keld-sql
+test "$(keld sql --json 'select count(*) as n from orders')" = '{"n":1}'
 stop
 step upgrade with a modified configuration
 echo num.partitions=3 >> /etc/keld/server.properties
@@ -66,6 +68,7 @@ stop
 step remove
 remove
 test ! -e /usr/bin/kafka-topics
+test ! -e /usr/bin/keld-sql
 test -e /var/lib/keld/orders-0
 if [ "$1" = deb ]; then
     dpkg -P keld

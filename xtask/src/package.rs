@@ -1,5 +1,6 @@
-//! `cargo xtask package [deb] [rpm] [image] [chart]`: builds the release binary and the given
-//! packages, or all of them. `--binary FILE` packages an existing binary with fast compression.
+//! `cargo xtask package [deb] [rpm] [image] [chart]`: builds the release executables and the given
+//! packages, or all of them. `--binary FILE` packages an existing `keld` and the `keld-sql` beside
+//! it, with fast compression.
 //!
 //! `cargo xtask package test` tests them in disposable copies of this machine's root file system.
 //! Packages are installed, started with their unit's command, upgraded and removed. The image is
@@ -27,6 +28,7 @@ use crate::cargo::cargo;
 use crate::test::print_line;
 
 pub(crate) const BINARY: &str = "target/dist/keld";
+const SQL_EXECUTABLE: &str = "keld-sql";
 const DIRECTORY: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -38,6 +40,13 @@ struct Content<'a> {
     /// Whether to compress the package with a fast setting. Tests use it, because their binaries
     /// are large and their packages are discarded.
     is_quick: bool,
+}
+
+impl Content<'_> {
+    /// The `keld-sql` executable, which Cargo writes beside `keld`.
+    fn sql_binary(&self) -> PathBuf {
+        self.binary.with_file_name(SQL_EXECUTABLE)
+    }
 }
 
 type Pack = fn(&Content<'_>) -> anyhow::Result<PathBuf>;
@@ -62,9 +71,19 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let is_quick = binary.is_some();
     let binary = match binary {
         Some(binary) => binary,
-        None => PathBuf::from(build()?),
+        None => {
+            // A separate build, so that DataFusion enables no features in `keld`'s dependencies.
+            cargo(&["build", "--profile", "dist", "--package", SQL_EXECUTABLE])?;
+            PathBuf::from(build()?)
+        }
     };
     let content = Content { binary: &binary, version: VERSION, is_quick };
+    let sql_binary = content.sql_binary();
+    ensure!(
+        sql_binary.is_file(),
+        "{} is missing: build it with `cargo build -p keld-sql`",
+        sql_binary.display()
+    );
     if is_test {
         return install_test::run(&content);
     }

@@ -24,7 +24,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
          Depends: libc6, libgcc-s1, passwd\n\
          Suggests: libgssapi-krb5-2\n\
          Description: event streaming platform that is compatible with Apache Kafka\n \
-         One binary: broker, controller, schema registry, and the tools for them.\n"
+         Broker, controller, schema registry, SQL, and the tools for them.\n"
     );
     tree.file("DEBIAN/control", control.as_bytes(), 0o644)?;
     let package = Path::new(DIRECTORY).join(format!("keld_{version}_{architecture}.deb"));

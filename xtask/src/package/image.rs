@@ -1,8 +1,8 @@
 //! Builds a container image without a daemon, from `tar` layers and a few JSON files.
 //!
-//! The image contains only the binary with its symlinks, its shared libraries, a shell for Compose
-//! health checks, and data directories. The archive is a reproducible OCI layout that `docker load`
-//! also accepts.
+//! The image contains only `keld` with its symlinks, `keld-sql`, their shared libraries, a shell
+//! for Compose health checks, and data directories. The archive is a reproducible OCI layout that
+//! `docker load` also accepts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -28,9 +28,9 @@ const DATA: [&str; 3] = ["var/lib/kafka/data", "bitnami/kafka", "bitnami/kafka/d
 pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     let version = content.version;
     let system = Tree::new("image-system")?;
-    fill(&system, content.binary)?;
+    fill(&system, content)?;
     let program = Tree::new("image-program")?;
-    program.program(content.binary)?;
+    program.programs(content)?;
     for folder in SCRIPT_DIRECTORIES {
         for script in scripts(content.binary)? {
             program.link(&format!("{folder}/{script}.sh"), "/usr/bin/keld")?;
@@ -115,11 +115,11 @@ fn config(layers: &[(Blob, String)], version: &str) -> Value {
 }
 
 /// Adds the container image's system files to `tree`: a shell, shared libraries, `/etc` files and
-/// empty directories. The Keld binary is not added.
-fn fill(tree: &Tree, binary: &Path) -> anyhow::Result<()> {
+/// empty directories. Keld's executables are not added.
+fn fill(tree: &Tree, content: &Content<'_>) -> anyhow::Result<()> {
     let shell = Path::new("/bin/sh").canonicalize()?;
     let mut libraries = BTreeSet::new();
-    for program in [binary, &shell] {
+    for program in [content.binary, &content.sql_binary(), &shell] {
         libraries.extend(linked(program)?);
     }
     // The binary loads the Kerberos library at run time, so `ldd` does not list it.

@@ -22,6 +22,13 @@ fn in_namespaces(script: &str) -> Command {
 }
 
 pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
+    // Symbols are a large part of a debug build, and each package would compress them again.
+    let stripped = Tree::new("stripped")?.root;
+    let binary = stripped.join("keld");
+    let original = content;
+    let content = &Content { binary: &binary, ..*original };
+    finish(Command::new("strip").arg(original.binary).arg("-o").arg(content.binary))?;
+    finish(Command::new("strip").arg(original.sql_binary()).arg("-o").arg(content.sql_binary()))?;
     let next = Content { version: NEXT, ..*content };
     for (kind, pack) in [("deb", deb::pack as Pack), ("rpm", rpm::pack)] {
         print_line(&format!("-- {kind}"));

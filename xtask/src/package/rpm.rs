@@ -48,7 +48,7 @@ fn specification(content: &Content<'_>, tree: &Tree) -> anyhow::Result<String> {
          Name: keld\nVersion: {}\nRelease: 1\nLicense: Apache-2.0\n\
          Summary: Event streaming platform that is compatible with Apache Kafka\n\
          Requires(post): shadow-utils\nSuggests: krb5-libs\n\n%description\n\
-         One binary: broker, controller, schema registry, and the tools for them.\n\n\
+         Broker, controller, schema registry, SQL, and the tools for them.\n\n\
          %install\nmkdir -p %{{buildroot}}\ncp -a {}/. %{{buildroot}}/\n\n\
          %files\n%defattr(-,root,root,-)\n\
          %dir /etc/keld\n%dir /usr/lib/keld\n%dir /usr/share/doc/keld\n",

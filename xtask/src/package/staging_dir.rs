@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use super::{Content, DIRECTORY, finish, output};
+use super::{Content, DIRECTORY, SQL_EXECUTABLE, finish, output};
 
 /// The install paths of shell completions that differ between distributions.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ impl Tree {
         Ok(Self { root: root.canonicalize()? })
     }
 
-    /// Stages a package's files: binary, script symlinks, systemd unit, config, man pages and
+    /// Stages a package's files: executables, script symlinks, systemd unit, config, man pages and
     /// completions.
     pub(super) fn of_packages(
         name: &str,
@@ -41,7 +41,7 @@ impl Tree {
     ) -> anyhow::Result<Self> {
         let tree = Self::new(name)?;
         let read = |path: &str| fs::read(path).with_context(|| format!("read {path}"));
-        tree.program(content.binary)?;
+        tree.programs(content)?;
         tree.file("usr/lib/keld/format", &read("packaging/format")?, 0o755)?;
         tree.file("usr/lib/systemd/system/keld.service", &read("packaging/keld.service")?, 0o644)?;
         let config = fs::read_to_string("config/server.properties")?;
@@ -82,13 +82,15 @@ impl Tree {
         Ok(fs::set_permissions(&path, fs::Permissions::from_mode(mode))?)
     }
 
-    /// Copies the Keld binary into the staging directory, and adds a symlink to it for each Kafka
-    /// script name.
-    pub(super) fn program(&self, binary: &Path) -> anyhow::Result<()> {
-        let to = self.place("usr/bin/keld")?;
-        fs::copy(binary, &to).with_context(|| format!("copy {}", binary.display()))?;
-        fs::set_permissions(&to, fs::Permissions::from_mode(0o755))?;
-        for script in scripts(binary)? {
+    /// Copies `keld` and `keld-sql` into the staging directory, and adds a symlink to `keld` for
+    /// each Kafka script name.
+    pub(super) fn programs(&self, content: &Content<'_>) -> anyhow::Result<()> {
+        for (name, binary) in [("keld", content.binary), (SQL_EXECUTABLE, &content.sql_binary())] {
+            let to = self.place(&format!("usr/bin/{name}"))?;
+            fs::copy(binary, &to).with_context(|| format!("copy {}", binary.display()))?;
+            fs::set_permissions(&to, fs::Permissions::from_mode(0o755))?;
+        }
+        for script in scripts(content.binary)? {
             self.link(&format!("usr/bin/{script}"), "keld")?;
             self.link(&format!("usr/bin/{script}.sh"), "keld")?;
         }
