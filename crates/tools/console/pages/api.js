@@ -104,9 +104,9 @@ export const connect = async (signal) => {
 export const change = (at, given, signal) => answer(at, { given, signal, isChange: true });
 
 /** Reads records as they are found: `on.begin`, `on.records`, `on.trouble`. */
-export const records = async (given, on, signal) => {
+export const records = async (given, on, signal, at = 'records') => {
   const unauthenticated = (detail) => window.dispatchEvent(new CustomEvent('unauthenticated', { detail }));
-  const response = await known(() => send('records', { given, signal }), signal).catch((error) => {
+  const response = await known(() => send(at, { given, signal }), signal).catch((error) => {
     if (error.status === 401) unauthenticated(error);
     throw error;
   });

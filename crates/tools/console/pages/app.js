@@ -16,12 +16,14 @@ import { overview } from './overview.js';
 import { badge, button, command, icon, needsKeld, remedy, title, to } from './parts.js';
 import { pipe, pipes } from './pipes.js';
 import { schemas, subject } from './schemas.js';
+import { sql } from './sql.js';
 import { topic, topics } from './topics.js';
 
 // The first letter of a key leads there, after g.
 const PLACES = [
   ['o', 'Overview', []],
   ['t', 'Topics', ['topics']],
+  ['q', 'SQL', ['sql']],
   ['g', 'Consumer groups', ['groups']],
   ['d', 'Dead letters', ['letters']],
   ['s', 'Schemas', ['schemas']],
@@ -33,7 +35,7 @@ const PLACES = [
   ['u', 'Audit log', ['audit']],
 ];
 
-const PAGES = { '': overview, topics, groups, letters, schemas, pipes, brokers, moves, access, links, audit };
+const PAGES = { '': overview, topics, sql, groups, letters, schemas, pipes, brokers, moves, access, links, audit };
 const ONE = { topics: topic, groups: group, schemas: subject, links: link, pipes: pipe };
 
 // The sections that Apache Kafka does not have: the title, the feature, and what to do instead.

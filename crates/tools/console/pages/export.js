@@ -10,7 +10,7 @@ import { dialog, field, select } from './parts.js';
 /** @typedef {{ records: number, undecoded: number, not_json: number }} Totals */
 
 // The browser holds the whole file until it is saved.
-const FILE_BYTES_MAX = 512 * 1024 * 1024;
+export const FILE_BYTES_MAX = 512 * 1024 * 1024;
 const DOWNLOAD_TIMEOUT_MS = 60_000;
 
 /** The first and last offset of `records` in each partition, as `PARTITION:FIRST-LAST`.
@@ -64,7 +64,7 @@ const collect = async (request, report, signal) => {
 
 /** @param {Blob} file
  * @param {string} name */
-const save = (file, name) => {
+export const save = (file, name) => {
   const url = URL.createObjectURL(file);
   h('a', { href: url, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(url), DOWNLOAD_TIMEOUT_MS);

@@ -37,6 +37,7 @@ pub(crate) enum LoginStep {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CallHandler {
     Records,
+    Sql,
     WriteRecord,
     StartRebalance,
     RebalanceStatus,
@@ -72,6 +73,7 @@ const OWN_ROUTES: &[Route<Handler>] = &[
     login("POST", "sso-finish", LoginStep::FinishSingleSignOn),
     Route::new("POST", "logout", Rule::Authenticated, Handler::Logout),
     call("GET", "records", Rule::Forwarded, CallHandler::Records),
+    call("GET", "sql", Rule::Forwarded, CallHandler::Sql),
     call("POST", "record", Rule::Forwarded, CallHandler::WriteRecord),
     call("POST", MOVES_START, Rule::Cluster(AclOperation::Alter), CallHandler::StartRebalance),
     call("GET", "moves/run", Rule::Cluster(AclOperation::Describe), CallHandler::RebalanceStatus),

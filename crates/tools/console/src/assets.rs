@@ -70,6 +70,8 @@ pub(crate) static ASSETS: &[Asset] = &assets![
     "access.js" SCRIPT,
     "links.js" SCRIPT,
     "audit.js" SCRIPT,
+    "sql.js" SCRIPT,
+    "sql_results.js" SCRIPT,
 ];
 
 /// Adds the security headers that every response of the console has.

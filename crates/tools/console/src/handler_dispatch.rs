@@ -23,7 +23,7 @@ use crate::pagination::Pagination;
 use crate::rebalance::{self, MOVES_START, MOVES_STOP};
 use crate::record_streaming::RecordsRequest;
 use crate::runtime::ConsoleRuntime;
-use crate::users;
+use crate::{sql_streaming, users};
 
 /// The maximum size of a request body in bytes, large enough to republish a record of several
 /// megabytes.
@@ -96,7 +96,7 @@ pub(crate) struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// Runs a handler. The response is JSON or, for records, a stream of server-sent events.
+    /// Runs a handler. The response is JSON or, for records and SQL, server-sent events.
     pub(crate) async fn call(
         &self,
         handler: CallHandler,
@@ -109,6 +109,7 @@ impl Caller<'_> {
                 let request = RecordsRequest::of(&params, last, self.target.option().as_deref())?;
                 return Ok(request.answer(self.runtime, self.client.clone()));
             }
+            CallHandler::Sql => return sql_streaming::run(self.runtime, &self.client, &params),
             CallHandler::WriteRecord => self.write(params).await?,
             CallHandler::StartRebalance => self.start_rebalance(&params)?,
             CallHandler::RebalanceStatus => json!({ "answer": self.runtime.rebalances.status() }),

@@ -25,6 +25,7 @@ mod runtime;
 mod search_pool;
 mod sessions;
 mod single_sign_on;
+mod sql_streaming;
 mod standalone;
 mod users;
 

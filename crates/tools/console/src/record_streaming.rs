@@ -49,7 +49,7 @@ const SHORT_BYTES_MAX: u64 = 64 << 20;
 const SHORT_CHUNKS_MAX: u64 = 64;
 
 /// The maximum number of server-sent events buffered for a slow browser.
-const BUFFERED_EVENTS_MAX: usize = 4;
+pub(crate) const BUFFERED_EVENTS_MAX: usize = 4;
 
 /// The backoff before the console retries a live tail, which streams a topic's new records to a
 /// browser.
@@ -135,7 +135,7 @@ impl RecordsRequest {
     /// Starts searching or following the topic, and returns an HTTP response that streams the
     /// records as server-sent events.
     pub(crate) fn answer(self, runtime: &ConsoleRuntime, client: Client) -> Response {
-        let (events, mut received) = mpsc::channel::<Bytes>(BUFFERED_EVENTS_MAX);
+        let (events, received) = mpsc::channel::<Bytes>(BUFFERED_EVENTS_MAX);
         let permits = if self.is_live { &runtime.tails } else { &runtime.searches };
         let permits = std::sync::Arc::clone(permits);
         let task = async move {
@@ -155,12 +155,7 @@ impl RecordsRequest {
             }
         };
         runtime.env.spawn.spawn_on(0, "records", Box::pin(task));
-        let body = stream::poll_fn(move |context| received.poll_recv(context));
-        let body = Body::from_stream(futures_util::StreamExt::map(body, Ok::<_, Infallible>));
-        // Tell proxies not to buffer the stream.
-        let headers =
-            [(header::CONTENT_TYPE.as_str(), "text/event-stream"), ("x-accel-buffering", "no")];
-        (headers, body).into_response()
+        event_response(received)
     }
 
     async fn work_in_pool(self, client: &Client, events: mpsc::Sender<Bytes>) {
@@ -280,9 +275,19 @@ fn records_event(chunk: &RecordChunk) -> Bytes {
     event("records", chunk.next.as_deref(), &json!(chunk))
 }
 
+/// Returns a response that streams the server-sent events in `received`.
+pub(crate) fn event_response(mut received: mpsc::Receiver<Bytes>) -> Response {
+    let body = stream::poll_fn(move |context| received.poll_recv(context));
+    let body = Body::from_stream(futures_util::StreamExt::map(body, Ok::<_, Infallible>));
+    // Tell proxies not to buffer the stream.
+    let headers =
+        [(header::CONTENT_TYPE.as_str(), "text/event-stream"), ("x-accel-buffering", "no")];
+    (headers, body).into_response()
+}
+
 /// Formats a server-sent event. `data` is written as compact JSON, since a line break would end the
 /// event's data.
-fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
+pub(crate) fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
     let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     format!("event: {name}\n{id}data: {data}\n\n").into()
 }

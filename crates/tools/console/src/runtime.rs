@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use keld_config::OidcConfig;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
+use keld_ops::sql_process::RegistrySettings;
 use keld_rest_proxy::RestProxy;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -21,6 +22,9 @@ const BLOCKING_THREADS_MAX: usize = 2;
 /// The maximum number of concurrent record searches. Each holds a few 1 MiB fetch responses in
 /// memory.
 const SEARCHES_MAX: usize = 4;
+
+/// The maximum number of concurrent SQL queries. Each runs in its own process.
+const SQL_QUERIES_MAX: usize = 4;
 
 /// The maximum number of live tails, which stream a topic's new records to a browser, open at once.
 const TAILS_MAX: usize = 100;
@@ -42,6 +46,8 @@ pub(crate) struct ConsoleRuntime {
     /// The client of the identity provider, if single sign-on is configured.
     pub(crate) oidc: Option<Result<Arc<OidcClient>, OidcError>>,
     pub(crate) searches: Arc<Semaphore>,
+    pub(crate) sql_queries: Arc<Semaphore>,
+    pub(crate) sql_registry: RegistrySettings,
     pub(crate) tails: Arc<Semaphore>,
     pub(crate) rebalances: Rebalances,
     pub(crate) rest_proxy: Arc<RestProxy>,
@@ -83,6 +89,8 @@ impl ConsoleRuntime {
             sessions: Sessions::default(),
             cached_sessions: Sessions::default(),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
+            sql_queries: Arc::new(Semaphore::new(SQL_QUERIES_MAX)),
+            sql_registry: RegistrySettings::default(),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),
             rebalances: Rebalances::default(),
             rest_proxy,

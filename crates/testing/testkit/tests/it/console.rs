@@ -11,6 +11,7 @@ mod overview;
 mod pipes;
 mod rebalance;
 mod records;
+pub(crate) mod sql;
 mod standalone;
 mod workflows;
 

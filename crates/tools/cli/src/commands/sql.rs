@@ -118,11 +118,7 @@ impl SqlArgs {
 
     /// Creates a client of the selected cluster. It connects on first use.
     pub fn client(&self, env: &Env) -> Result<Client, Failure> {
-        let client = self.connect.client(env, &self.connect.settings()?)?;
-        Ok(match sql_process::inherited_registry(env) {
-            None => client,
-            registry => client.with_schema_registry(registry),
-        })
+        self.connect.client(env, &self.connect.settings()?)
     }
 
     /// A warning for each `-X` property that has no effect.

@@ -57,7 +57,7 @@ pub(super) async fn serve(
         read_timeout: READ_TIMEOUT,
     };
     match caller.call(handler, &head, params).await {
-        Ok(events) if matches!(handler, CallHandler::Records) => {
+        Ok(events) if matches!(handler, CallHandler::Records | CallHandler::Sql) => {
             let data = HttpError::unauthorized(SESSION_ENDED).json();
             let last_event = format!("event: unauthenticated\ndata: {data}\n\n");
             let cookie = console.session_cookie(&head).map(str::to_owned);

@@ -11,6 +11,7 @@ use keld_config::Properties;
 use keld_env::{Address, Env, Monotonic};
 use keld_ops::command_error::Failure;
 use keld_ops::shared_arguments::client_config;
+use keld_ops::sql_process::RegistrySettings;
 use keld_ops::{http_schema_registry, librdkafka_properties};
 use serde::Serialize;
 
@@ -41,6 +42,7 @@ pub struct ClusterConnection {
     bootstrap: String,
     config: ClientConfig,
     registry: Option<Arc<dyn ExternalRegistry>>,
+    sql_registry: RegistrySettings,
 }
 
 impl ClusterConnection {
@@ -60,7 +62,8 @@ impl ClusterConnection {
         keld_transport::protected(env, &config.protection)
             .map_err(|error| Failure::failed(error.to_string()))?;
         let registry = http_schema_registry::from_properties(env, &settings);
-        Ok(Self { bootstrap: bootstrap.to_owned(), config, registry })
+        let sql_registry = RegistrySettings::new(&settings);
+        Ok(Self { bootstrap: bootstrap.to_owned(), config, registry, sql_registry })
     }
 }
 
@@ -130,7 +133,10 @@ impl Cluster {
             bootstrap: definition.connection.as_ref().map(|it| it.bootstrap.clone()),
             profile: definition.is_profile.then(|| definition.name.clone()),
         };
-        let runtime = ConsoleRuntime::start(None).map_err(Failure::failed)?;
+        let mut runtime = ConsoleRuntime::start(None).map_err(Failure::failed)?;
+        if let Some(connection) = &definition.connection {
+            runtime.sql_registry = connection.sql_registry.clone();
+        }
         let (latest, probing) = Default::default();
         Ok(Arc::new(Self { definition, target, runtime, latest, probing }))
     }

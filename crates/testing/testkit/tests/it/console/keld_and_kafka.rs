@@ -17,6 +17,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("charts", super::charts::check),
     ("rebalance", super::rebalance::check),
     ("records", super::records::check),
+    ("sql", super::sql::check),
     ("groups", super::groups::check),
     ("pipes", super::pipes::check),
     ("links", super::links::check),

@@ -107,6 +107,8 @@ fn schemas_come_from_the_external_registry(visitor: &mut Visitor, fixture: &Fixt
     assert!(stored.starts_with('\0') && !stored.contains("cents"), "{stored:?}");
     visitor.go("topics/refunds?where=.total.cents > 1000");
     visitor.see(value);
+    super::sql::run(visitor, "select concat(note, '!') from refunds");
+    visitor.see("damaged!");
 
     visitor.go("schemas/refunds-value");
     visitor.see("backward and forward compatible");

@@ -2,6 +2,7 @@
 //! ACLs apply there.
 
 use super::fixture::{PASSWORD, SecuredNode};
+use crate::console::sql::run as run_sql;
 use crate::console::{Visitor, console, keld};
 use serde_json::json;
 
@@ -42,6 +43,15 @@ fn the_console_enforces_topic_acls() {
     visitor.go("topics/closed");
     visitor.see("closed");
     assert_eq!(visitor.act("count", json!({ "selector": ".record > button" })), 0);
+    for (topic, text) in
+        [("open", "a record of open"), ("seen", "TOPIC_AUTHORIZATION_FAILED"), ("closed", "closed")]
+    {
+        run_sql(&mut visitor, &format!("select _value from {topic}"));
+        let within = if topic == "open" { ".sql-result" } else { "#main .problem" };
+        visitor.act("see", json!({ "text": text, "within": within }));
+        let tables = visitor.act("count", json!({ "selector": ".sql-result" }));
+        assert_eq!(tables, i32::from(topic == "open"), "{topic}");
+    }
 
     // A deleted user loses access immediately, even with the page still open.
     let scram = ["--delete-config", "SCRAM-SHA-512"];
