@@ -1,0 +1,53 @@
+"""librdkafka clients, for records whose timestamps, transactions or arrival times matter."""
+
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from typing import Any, NamedTuple
+
+from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
+from processes import TIMEOUT_S
+from testbed import PARTITIONS, Testbed
+
+
+class Record(NamedTuple):
+    key: str | None
+    value: str
+    timestamp_ms: int
+
+
+def producer(testbed: Testbed, settings: dict[str, str | int]) -> Any:
+    return Producer({"bootstrap.servers": testbed.bootstrap, "log_level": 3, **settings})
+
+
+@contextmanager
+def consumer(testbed: Testbed) -> Iterator[Any]:
+    """A `read_committed` consumer that neither joins a group nor commits offsets."""
+    settings = {"bootstrap.servers": testbed.bootstrap, "group.id": "bench", "log_level": 3}
+    with closing(Consumer({**settings, "enable.auto.commit": False})) as client:
+        yield client
+
+
+def partitions(topic: str, offset: int = 0) -> list[Any]:
+    return [TopicPartition(topic, partition, offset) for partition in range(PARTITIONS)]
+
+
+def end_offsets(client: Any, topic: str) -> list[int]:
+    """The last stable offset of each partition."""
+    return [client.get_watermark_offsets(partition, TIMEOUT_S)[1] for partition in partitions(topic)]
+
+
+def produce_atomically(testbed: Testbed, topic: str, records: Iterable[Record]) -> float:
+    """Writes `records` in one transaction, round-robin. Returns the Unix time at which the commit began."""
+    settings: dict[str, str | int] = {"transactional.id": "bench", "transaction.timeout.ms": TIMEOUT_S * 1000}
+    # The queue has no limit on the number of records, so `produce` never fails for lack of space.
+    client = producer(testbed, {**settings, "queue.buffering.max.messages": 0, "linger.ms": 20})
+    client.init_transactions(TIMEOUT_S)
+    client.begin_transaction()
+    client.list_topics(topic, TIMEOUT_S)
+    for index, (key, value, timestamp_ms) in enumerate(records):
+        client.produce(topic, value, key, index % PARTITIONS, timestamp=timestamp_ms)
+    client.flush(TIMEOUT_S)
+    committed_at = time.time()
+    client.commit_transaction(TIMEOUT_S)
+    return committed_at

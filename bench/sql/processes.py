@@ -1,0 +1,86 @@
+"""Child processes of the benchmark: their lifetime, CPU time and memory."""
+
+import os
+import re
+import select
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+# The longest wait for any single step. The slowest one takes under a minute in a release build.
+TIMEOUT_S = 240
+
+
+class BenchmarkError(Exception):
+    """A program failed or returned a wrong result, so the measure has no figures."""
+
+
+@dataclass(frozen=True)
+class Process:
+    """A running server. Its standard error goes to the file `log`."""
+
+    child: subprocess.Popen[bytes]
+    log: Path
+
+    def cpu_s(self) -> float:
+        """User and system time of all threads."""
+        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def peak_rss_mb(self) -> float:
+        status = Path(f"/proc/{self.child.pid}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6
+
+    def check_running(self) -> None:
+        if self.child.poll() is not None:
+            raise BenchmarkError(f"{self.log.stem} exited: {self.log.read_text()[-4000:]}")
+
+    def address(self) -> str:
+        """Waits for the first loopback address that the server prints."""
+        assert self.child.stdout is not None
+        while select.select([self.child.stdout], [], [], TIMEOUT_S)[0]:
+            line = self.child.stdout.readline().decode()
+            if found := re.search(r"(127\.0\.0\.1|localhost):\d+", line):
+                return found[0]
+            if not line:
+                break
+        raise BenchmarkError(f"{self.log.stem} printed no address: {self.log.read_text()[-4000:]}")
+
+
+@contextmanager
+def start(command: Sequence[str | Path], log: Path) -> Iterator[Process]:
+    """Starts a server, and kills it when the block ends."""
+    with (
+        log.open("wb") as errors,
+        subprocess.Popen(command, bufsize=0, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors) as child,
+    ):
+        try:
+            yield Process(child, log)
+        finally:
+            child.kill()
+
+
+def run(command: Sequence[str | Path]) -> str:
+    """Runs a command to its end, and returns its standard output."""
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
+    if done.returncode != 0:
+        raise BenchmarkError(f"{Path(command[0]).name} failed: {done.stderr.strip()}")
+    return done.stdout
+
+
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        if time.monotonic() > deadline:
+            raise BenchmarkError(f"timed out after {TIMEOUT_S} s waiting for {what}")
+        time.sleep(0.2)
+
+
+def progress(message: str) -> None:
+    print(f"{time.strftime('%H:%M:%S')}  {message}", file=sys.stderr, flush=True)

@@ -1,0 +1,88 @@
+"""Benchmarks SQL on topics. `cargo xtask bench sql` installs the dependencies and runs this script."""
+
+import argparse
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import measure_latency
+import measure_lookup
+import measure_memory
+import measure_nexmark
+import measure_scan
+import measure_tpch
+import psycopg  # type: ignore[import-not-found]
+from processes import BenchmarkError, progress
+from publishing import publish, raw_result
+from testbed import Options, open_testbed
+
+# `lookup` is last, because the disk is slow for a while after 10 GB of writes.
+MEASURES = {
+    "latency": measure_latency.measure,
+    "scan": measure_scan.measure,
+    "tpch": measure_tpch.measure,
+    "memory": measure_memory.measure,
+    "nexmark": measure_nexmark.measure,
+    "lookup": measure_lookup.measure,
+}
+
+RELEASE = Path("target/release")
+
+
+def parse_arguments() -> tuple[list[str], Options]:
+    parser = argparse.ArgumentParser(prog="cargo xtask bench sql", add_help=False, allow_abbrev=False)
+    parser.add_argument("measures", nargs="*")
+    parser.add_argument("--scale", type=float, default=1)
+    parser.add_argument("--query", action="append", default=[])
+    parser.add_argument("--binaries", type=Path, default=RELEASE)
+    parser.add_argument("--work-directory", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--flink-class-path", default="", help=argparse.SUPPRESS)
+    given = parser.parse_intermixed_args()
+    if unknown := [name for name in given.measures if name not in MEASURES]:
+        parser.error(f"unknown measure `{unknown[0]}`: choose from {', '.join(MEASURES)}")
+    if not given.scale > 0:
+        parser.error("--scale must be positive")
+    options = Options(given.binaries, given.work_directory, given.flink_class_path, given.scale, given.query)
+    return given.measures or list(MEASURES), options
+
+
+def main() -> int:
+    measures, options = parse_arguments()
+    # Unwind on SIGTERM as on Ctrl-C, so that the servers stop and their data is deleted.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # The user's connection profile must not apply to the benchmark's broker.
+    for name in [name for name in os.environ if name.startswith(("KELD_", "PG"))]:
+        del os.environ[name]
+    os.environ["XDG_CONFIG_HOME"] = str(options.work_directory.resolve())
+    is_published = options.scale == 1 and not options.queries and options.binaries.resolve() == RELEASE.resolve()
+
+    tables, lines, verdicts, failed = [], [], [], []
+    for name in measures:
+        progress(f"== {name}")
+        start = time.monotonic()
+        try:
+            with open_testbed(options) as testbed:
+                result = MEASURES[name](testbed)
+        except (BenchmarkError, OSError, psycopg.Error, subprocess.SubprocessError) as error:
+            progress(f"{name} failed: {error}")
+            failed.append(name)
+            continue
+        raw = raw_result(name, result, time.monotonic() - start)
+        if is_published:
+            publish(result, raw)
+        tables.append(f"## {name} ({raw['duration_s']} s)\n\n{result.table()}\n{result.workload}\n")
+        lines.append(json.dumps(raw, ensure_ascii=False))
+        verdicts += [f"{name:8}{verdict}" for figure in result.figures if (verdict := figure.verdict())]
+
+    print(*tables, *lines, "", *verdicts, *(f"{name:8}FAILED" for name in failed), sep="\n")
+    if not is_published:
+        progress("the documentation is unchanged, because this was not a full-size run of the release build")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

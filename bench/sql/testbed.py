@@ -1,0 +1,100 @@
+"""The broker, the SQL server and DuckDB that one measure uses, all in one temporary directory."""
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import duckdb  # type: ignore[import-not-found]
+import psycopg  # type: ignore[import-not-found]
+from processes import Process, run, start
+
+PARTITIONS = 4
+
+Row = tuple[Any, ...]
+
+
+@dataclass(frozen=True)
+class Options:
+    binaries: Path
+    work_directory: Path
+    flink_class_path: str
+    # The factor for all data sizes and durations.
+    scale: float
+    # The names of the TPC-H or Nexmark queries to run. Empty means all.
+    queries: list[str]
+
+    def scaled(self, count: int) -> int:
+        return max(1, round(count * self.scale))
+
+    def selects(self, query: str) -> bool:
+        return not self.queries or query in self.queries
+
+
+@dataclass(frozen=True)
+class SqlServer:
+    """`keld-sql --serve`, with an open PostgreSQL connection."""
+
+    process: Process
+    connection: Any
+
+    def query(self, statement: str) -> list[Row]:
+        cursor = self.connection.execute(statement)
+        return list(cursor.fetchall()) if cursor.description else []
+
+
+@dataclass(frozen=True)
+class Testbed:
+    options: Options
+    directory: Path
+    broker: Process
+    bootstrap: str
+    duckdb: Any
+
+    def keld(self, *arguments: str | Path) -> str:
+        return run([self.options.binaries / "keld", *arguments, "-b", self.bootstrap])
+
+    def keld_sql(self, statement: str) -> str:
+        """Runs a statement in a new `keld-sql` process, and returns its result as CSV."""
+        return run([self.options.binaries / "keld-sql", "-b", self.bootstrap, statement, "-o", "csv"])
+
+    def create_topic(self, topic: str, *configs: str) -> None:
+        settings = [f"--config={config}" for config in ("retention.ms=-1", *configs)]
+        self.keld("topic", "create", topic, "-p", str(PARTITIONS), *settings)
+
+    def export(self, name: str, query: str) -> Path:
+        """Writes the result of a DuckDB query to a JSON Lines file."""
+        file = self.directory / f"{name}.jsonl"
+        self.duckdb.execute(f"COPY ({query}) TO ? (FORMAT json)", [str(file)])
+        return file
+
+    def load(self, topic: str, file: Path) -> None:
+        """Produces each line of a file as a record without a key."""
+        self.keld("produce", topic, "-f", file)
+
+    @contextmanager
+    def sql_server(self, threads: int = 1) -> Iterator[SqlServer]:
+        state = tempfile.mkdtemp(prefix="state-", dir=self.directory)
+        command: list[str | Path] = [self.options.binaries / "keld-sql", "-b", self.bootstrap, "--serve"]
+        command += ["--listen", "127.0.0.1:0", "--state-dir", state, "--threads", str(threads)]
+        with start(command, self.directory / "keld-sql.log") as process:
+            # Without prepared statements, every query is parsed and planned.
+            url = f"postgresql://bench@{process.address()}/keld"
+            with closing(psycopg.connect(url, autocommit=True, prepare_threshold=None)) as connection:
+                yield SqlServer(process, connection)
+
+
+@contextmanager
+def open_testbed(options: Options) -> Iterator[Testbed]:
+    """Starts an empty broker. Its data is deleted when the block ends."""
+    with tempfile.TemporaryDirectory(dir=options.work_directory) as name:
+        directory = Path(name).resolve()
+        command: list[str | Path] = [options.binaries / "keld", "dev", "--no-sql", "--port", "0"]
+        # Disable HTTP, because another node may be using its default port.
+        command += ["--data", directory / "data", "--override", "keld.http.listeners="]
+        config = {"autoinstall_known_extensions": False, "temp_directory": str(directory / "duckdb")}
+        with start(command, directory / "keld.log") as broker, duckdb.connect(config=config) as database:
+            database.execute("SET enable_progress_bar = false")
+            yield Testbed(options, directory, broker, broker.address(), database)

@@ -1,0 +1,95 @@
+//! `cargo xtask bench sql [MEASURE…]`: builds `keld` and `keld-sql`, installs DuckDB and Flink, and
+//! runs the benchmark in `bench/sql`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::needed;
+use crate::cargo::{cargo, finish};
+use crate::setup;
+
+const DIRECTORY: &str = "target/bench/sql";
+const REQUIREMENTS: &str = "bench/sql/requirements.txt";
+
+/// Flink's JSON format, which the tests do not need. Its version matches
+/// `tests/java/pom-flink.xml`.
+const FLINK_JSON_VERSION: &str = "2.2.1";
+
+const HELP: &str = "\
+Benchmarks SQL on topics against DuckDB and Flink SQL, and checks that the results are equal
+
+Usage: cargo xtask bench sql [MEASURE…] [OPTIONS]
+
+Without a measure, all are run. Keep the machine idle. A full-size run of the release build updates
+docs/benchmarks/sql.md.
+
+Measures:
+  latency         from producing a record to its effect on a materialized view
+  scan            CPU time per record of a filter and grouped count, beside DuckDB
+  tpch            the 22 TPC-H queries, beside DuckDB
+  memory          peak memory of a scan of ten times the data
+  nexmark         throughput and memory of six Nexmark queries, beside Flink SQL
+  lookup          one record by offset, and the last minute, in a topic of 10 GB
+
+Options:
+  --scale FACTOR  multiply all data sizes, such as 0.1 for a smoke test [default: 1]
+  --query NAME    run only this TPC-H or Nexmark query, such as q17 (repeatable)
+  --binaries DIR  use keld and keld-sql from DIR instead of building them in target/release
+
+Requires Python 3.11 and 12 GB of disk space, and for nexmark JDK 17 or later and Maven.
+";
+
+pub(super) fn run(arguments: &[String]) -> Result<()> {
+    let has = |flag: &str| arguments.iter().any(|it| it.split('=').next() == Some(flag));
+    if has("--help") || has("-h") || has("help") {
+        print!("{HELP}");
+        return Ok(());
+    }
+    let mut script = Command::new(python()?);
+    script.args(["-B", "bench/sql/sql_bench.py", "--work-directory", DIRECTORY]);
+    if has("nexmark") || !["latency", "scan", "tpch", "memory", "lookup"].into_iter().any(has) {
+        script.arg("--flink-class-path").arg(flink_class_path()?);
+    }
+    if !has("--binaries") {
+        cargo(&["build", "--release", "--package", "keld", "--package", "keld-sql"])?;
+    }
+    let status = script.args(arguments).status().context("start the benchmark")?;
+    ensure!(status.success(), "the SQL benchmark failed");
+    Ok(())
+}
+
+/// A Python interpreter with the packages in `REQUIREMENTS`.
+fn python() -> Result<PathBuf> {
+    let environment = Path::new(DIRECTORY).join("python");
+    let (python, installed) = (environment.join("bin/python"), environment.join("installed.txt"));
+    if fs::read(&installed).ok() != Some(fs::read(REQUIREMENTS)?) {
+        needed(&[("python3", "Debian: apt install python3-venv")])?;
+        finish(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&environment))?;
+        let mut pip = Command::new(&python);
+        pip.args(["-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps"]);
+        finish(pip.args(["--require-hashes", "--only-binary", ":all:", "-r", REQUIREMENTS]))?;
+        fs::copy(REQUIREMENTS, installed)?;
+    }
+    Ok(python)
+}
+
+/// The class path of `FlinkJob`, which is compiled here, and of Flink.
+fn flink_class_path() -> Result<String> {
+    needed(&[
+        ("mvn", "it downloads Apache Flink's jars; Debian: apt install maven"),
+        ("javac", "Debian: apt install openjdk-17-jdk-headless"),
+    ])?;
+    let directory = format!("{DIRECTORY}/flink");
+    let json_format = format!("{directory}/flink-json-{FLINK_JSON_VERSION}.jar");
+    if !Path::new(&json_format).exists() {
+        let mut maven = Command::new("mvn");
+        maven.args(["-q", "-B", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy"]);
+        maven.arg(format!("-Dartifact=org.apache.flink:flink-json:{FLINK_JSON_VERSION}"));
+        finish(maven.arg(format!("-DoutputDirectory={directory}")))?;
+    }
+    finish(Command::new("javac").args(["-d", &directory, "bench/sql/FlinkJob.java"]))?;
+    Ok(format!("{directory}:{json_format}:{}", setup::flink_jars()?.join("*").display()))
+}
