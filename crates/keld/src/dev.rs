@@ -138,7 +138,7 @@ async fn serve(local: LocalNode, env: Env, sql_port: Option<u16>) -> anyhow::Res
     if let Some(registry) = registry.first() {
         print_status(format_args!("Schema registry on http://{registry}"));
     }
-    let sql = sql_port.and_then(|it| sql_server::start(&address.to_string(), it, &local.directory));
+    let sql = sql_port.and_then(|it| sql_server::start(&address.to_string(), it));
     print_status(format_args!("\nProduce:  echo hello | keld produce -b {address} greetings"));
     print_status(format_args!("Consume:  keld consume -b {address} greetings -o beginning"));
     print_status(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));

@@ -142,7 +142,7 @@ impl LocalCluster {
                 self.print_ready(&processes, env.clock.monotonic() - began);
                 let bootstrap = self.bootstrap();
                 let _sql =
-                    sql_port.and_then(|it| sql_server::start(&bootstrap, it, &self.directory));
+                    sql_port.and_then(|it| sql_server::start(&bootstrap, it));
                 tokio::select! {
                     () = stop.received() => {}
                     () = watch(env, &mut processes) => {}

@@ -1,6 +1,5 @@
 //! Runs `keld-sql` beside `keld dev`, so that views and PostgreSQL clients work without setup.
 
-use std::path::Path;
 use std::process::Stdio;
 
 use keld_env::os::free_port;
@@ -13,14 +12,15 @@ pub(crate) const DEFAULT_PORT: u16 = 5433;
 
 /// Starts the SQL server on `port`, or on a free one if that is 0, and prints how to use it. The
 /// broker runs on without it if it is not installed or cannot start.
-pub(crate) fn start(bootstrap: &str, port: u16, data: &Path) -> Option<SqlProcess> {
+pub(crate) fn start(bootstrap: &str, port: u16) -> Option<SqlProcess> {
     let Ok(mut command) = sql_process::command() else {
         print_status(format_args!("SQL is not available: {INSTALL_HINT}"));
         return None;
     };
     let started = if port == 0 { free_port() } else { Ok(port) }.and_then(|port| {
         command.args(["--serve", "-b", bootstrap, "--listen", &format!("127.0.0.1:{port}")]);
-        command.arg("--state-dir").arg(data.join("sql-state")).stdout(Stdio::null());
+        // The state of views stays out of the data directory, which Apache Kafka would then refuse.
+        command.stdout(Stdio::null());
         Ok((port, SqlProcess::spawn(command)?))
     });
     match started {

@@ -41,7 +41,8 @@ impl Drop for Broker {
 impl Broker {
     fn start() -> Result<Self> {
         let mut dev = Command::new(KELD);
-        dev.args(["dev", "--port", "0", "--data"]).arg(Path::new(DIRECTORY).join("data"));
+        dev.args(["dev", "--no-sql", "--port", "0", "--data"])
+            .arg(Path::new(DIRECTORY).join("data"));
         // Disable HTTP, because another node may be using its default port.
         dev.args(["--override", "keld.http.listeners="]).stdout(Stdio::piped());
         let mut child = dev.spawn().context("start the broker")?;

@@ -108,7 +108,7 @@ fn quick_start_output_matches_the_docs() {
 #[test]
 fn tutorial_output_matches_the_docs() {
     let printed = run_with_dev_broker("get-started/tutorial.md", "keld dev --data shop-data");
-    for result in ["exit status 1", "revenue at 12:01: 121.95 EUR", "carts: 1, worth 24.50 EUR"] {
+    for result in ["exit status 1", r#""12:01","cents":12195"#, r#"{"carts":1,"cents":2450}"#] {
         assert!(printed.contains(result), "no {result} in\n{printed}");
     }
 }

@@ -134,11 +134,15 @@ impl StatementContext {
     pub async fn within_timeout<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let Some(timeout) = self.settings.timeout() else { return work.await };
         let (clock, deadline) = (&*self.client.env().clock, self.started + timeout);
-        // A stream whose batches are always ready would never reach the timer.
-        if clock.monotonic() < deadline
-            && let Ok(result) = timer::until(clock, deadline, work).await
-        {
-            return result;
+        // The timer comes first. A busy query uses up the task's budget, after which Tokio's timers
+        // do not fire, and its batches can be ready without end.
+        let now = clock.monotonic();
+        if now < deadline {
+            tokio::select! {
+                biased;
+                () = timer::sleep(clock, deadline - now) => {}
+                result = work => return result,
+            }
         }
         Err(ErrorKind::Canceled
             .error(format!("the statement ran longer than its timeout of {timeout:?}"))

@@ -18,7 +18,6 @@ use crate::types::{Column, UTC};
 pub(crate) mod envelope;
 mod json_columns;
 mod registry;
-pub(crate) mod scalars;
 
 pub use json_columns::JsonColumns;
 pub use registry::SchemaCache;

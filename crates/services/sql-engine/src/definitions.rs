@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use keld_client::wire::Message as _;
+use keld_client::wire::messages::metadata_request::MetadataRequestTopic;
+use keld_client::wire::messages::{MetadataRequest, MetadataResponse};
 use keld_client::{
-    ClientError, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicName,
+    Client, ClientError, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicName,
 };
+use keld_transport::timer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +21,9 @@ use crate::{ErrorKind, Result, StatementContext};
 
 /// The topic of the definitions.
 pub const TOPIC: &str = "_keld_sql";
+
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
+const PROPAGATION_POLL: Duration = Duration::from_millis(10);
 
 /// The definitions by name.
 pub type Definitions = BTreeMap<String, Definition>;
@@ -145,14 +152,44 @@ pub async fn create_topic(context: &StatementContext, topic: NewTopic) -> Result
     let what = format!("creating topic {name}");
     match context.admin().create_topics(&[topic], false).await?.remove(&name) {
         Some(Ok(created)) => {
-            // Waits until the broker that answers this client knows the topic.
-            context.client().topic(&name, false).await?;
+            await_topic(context.client(), &name).await?;
             Ok(created.id.to_string())
         }
         Some(Err(error)) if error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {
+            await_topic(context.client(), &name).await?;
             Err(ErrorKind::AlreadyExists.error(format!("topic {name} already exists")))
         }
         Some(Err(error)) => Err(ClientError::Api { what, error }.into()),
         None => Err(ErrorKind::Cluster.error(format!("{what}: no response"))),
     }
+}
+
+/// Waits until every reachable broker knows a new topic, because the next statement or a server
+/// may ask any of them.
+async fn await_topic(client: &Client, name: &TopicName) -> Result<()> {
+    let clock = &*client.env().clock;
+    let deadline = clock.monotonic() + PROPAGATION_TIMEOUT;
+    let topic = MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
+    let is_unknown = |it: &MetadataResponse| {
+        it.topics.iter().any(|it| it.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    };
+    for broker in client.refresh_topics([], false).await?.brokers.keys() {
+        let ask = || {
+            client.call_broker(
+                *broker,
+                request.clone(),
+                MetadataRequest::LATEST_STABLE_VERSION,
+                PROPAGATION_TIMEOUT,
+            )
+        };
+        while clock.monotonic() < deadline && ask().await.is_ok_and(|it| is_unknown(&it)) {
+            timer::sleep(clock, PROPAGATION_POLL).await;
+        }
+    }
+    Ok(())
 }

@@ -101,9 +101,14 @@ impl From<ParserError> for SqlError {
     fn from(error: ParserError) -> Self {
         match error {
             ParserError::TokenizerError(reason) | ParserError::ParserError(reason) => {
-                ErrorKind::Syntax.error(format!("syntax error: {reason}"))
+                let hint = reason
+                    .contains("found: - ")
+                    .then(|| "a name with a dash needs double quotes".to_owned());
+                Self { hint, ..ErrorKind::Syntax.error(format!("syntax error: {reason}")) }
             }
-            ParserError::RecursionLimitExceeded => crate::statement::too_deep(),
+            ParserError::RecursionLimitExceeded => {
+                ErrorKind::Limit.error("the statement is nested too deeply to be parsed")
+            }
         }
     }
 }

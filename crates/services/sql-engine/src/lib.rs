@@ -10,7 +10,10 @@ pub mod decode;
 pub mod definitions;
 mod error;
 pub mod json_rows;
+mod name;
 mod postgres_catalog;
+mod provider;
+mod result_columns;
 mod rewrite;
 mod scan;
 mod session;
@@ -22,6 +25,7 @@ pub mod windows;
 
 pub use context::{OffsetRange, Progress, StatementContext, TopicSnapshot};
 pub use error::{ErrorKind, Result, SqlError};
+pub use provider::TopicTable;
 pub use scan::RangeReader;
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};

@@ -3,55 +3,22 @@
 //! `datafusion-pg-catalog` rewrites these queries in ways that would change the result of others,
 //! so they have their own parser and context, in which topics can be described but not read.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, exec_err};
 use datafusion::logical_expr::{ColumnarValue, Volatility, create_udf};
 use datafusion::prelude::SessionContext;
-use datafusion::sql::sqlparser::ast;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
-use datafusion_pg_catalog::pg_catalog::PG_CATALOG_TABLES;
 use datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
-use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 use futures_util::{StreamExt as _, stream};
 
-use crate::session::DATABASE;
+use crate::name::DATABASE;
 use crate::statement::Name;
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catalog};
 
-/// Functions that only the catalog's context has.
-const FUNCTIONS: &[&str] =
-    &["current_database", "current_schema", "current_schemas", "current_setting", "version"];
-
-/// The functions that are called without parentheses.
-const VARIABLES: &[&str] = &["current_catalog", "current_schema", "current_user", "session_user"];
-
 /// The number of topics that are sampled at a time to list their columns.
 const SAMPLES_IN_FLIGHT: usize = 8;
-
-static PARSER: LazyLock<PostgresCompatibilityParser> =
-    LazyLock::new(PostgresCompatibilityParser::new);
-
-/// Whether a statement names a table or a function of the system catalog.
-pub(crate) fn is_named(tokens: &[TokenWithSpan]) -> bool {
-    let followers = tokens.iter().skip(1).map(|it| &it.token).chain([&Token::EOF]);
-    tokens.iter().zip(followers).any(|(it, next)| {
-        let Token::Word(word) = &it.token else { return false };
-        let name = word.value.to_lowercase();
-        match next {
-            Token::Period => name == "pg_catalog" || name == "information_schema",
-            _ if word.quote_style.is_some() => false,
-            Token::LParen => FUNCTIONS.contains(&name.as_str()) || name.starts_with("pg_"),
-            _ => VARIABLES.contains(&name.as_str()) || PG_CATALOG_TABLES.contains(&name.as_str()),
-        }
-    })
-}
-
-pub(crate) fn parse(text: &str) -> Result<ast::Statement> {
-    PARSER.parse(text)?.pop().ok_or_else(|| ErrorKind::Syntax.error("expected one query"))
-}
 
 pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
     datafusion_pg_catalog::setup_pg_catalog(context, DATABASE, EmptyContextProvider)

@@ -11,9 +11,8 @@ use datafusion::sql::sqlparser::ast::{
     Query, Select, SelectItem, SelectItemQualifiedWildcardKind, TableAlias, TableFactor,
     VisitMut as _, VisitorMut, WildcardAdditionalOptions,
 };
-use datafusion::sql::sqlparser::dialect::GenericDialect;
-use datafusion::sql::sqlparser::parser::Parser;
 
+use crate::statement::parse_generated;
 use crate::table::{Metadata, Tables};
 use crate::{ErrorKind, Result, SqlError};
 use relation::Relation;
@@ -21,6 +20,7 @@ pub(crate) use relation::TableReference;
 use scopes::Scopes;
 use spelling::Spelling;
 
+mod planner_gaps;
 mod relation;
 mod scopes;
 mod spelling;
@@ -109,6 +109,7 @@ impl VisitorMut for Rewriter<'_> {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         self.scopes.enter(query);
+        planner_gaps::order_distinct_by_position(query);
         let tables = query.with.iter_mut().flat_map(|with| &mut with.cte_tables);
         tables
             .flat_map(|it| &mut it.alias.columns)
@@ -130,6 +131,7 @@ impl VisitorMut for Rewriter<'_> {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<SqlError> {
         self.spelling.fix_expr(expr);
+        planner_gaps::quote_fields(expr);
         ControlFlow::Continue(())
     }
 }
@@ -163,9 +165,7 @@ impl Rewriter<'_> {
         match window {
             None => (*name, *given, *args) = (ObjectName::from(vec![target]), named, None),
             Some(window) => {
-                let subquery = Parser::new(&GenericDialect {})
-                    .try_with_sql(&window.query(&target))?
-                    .parse_query()?;
+                let subquery = parse_generated(&window.query(&target))?;
                 *factor =
                     TableFactor::Derived { lateral: false, subquery, alias: named, sample: None };
             }
@@ -178,6 +178,7 @@ impl Rewriter<'_> {
         for from in &mut select.from {
             self.add_sources(from, &mut sources)?;
         }
+        crate::result_columns::alias_repeated(&mut select.projection);
         let hides = sources.iter().any(|source| !source.metadata.is_empty());
         for item in std::mem::take(&mut select.projection) {
             match item {
@@ -188,22 +189,17 @@ impl Rewriter<'_> {
                 SelectItem::Wildcard(options) if hides && sources.len() == 1 => {
                     select
                         .projection
-                        .push(SelectItem::Wildcard(self.excluding(options, &sources[0].metadata)));
+                        .push(SelectItem::Wildcard(excluding(options, &sources[0].metadata)));
                 }
                 SelectItem::Wildcard(options) if hides => {
-                    if !options.to_string().is_empty() {
-                        return Err(ErrorKind::Unsupported
-                            .error(format!("*{options} is not supported in a join of topics"))
-                            .with_hint("name the table: orders.* EXCLUDE (…)"));
-                    }
                     select.projection.extend(sources.iter().map(|source| {
                         let name = ObjectName::from(vec![source.qualifier.clone()]);
-                        let hidden = [&source.metadata[..], &source.merged].concat();
+                        let merged =
+                            source.merged.iter().filter(|it| !source.metadata.contains(it));
+                        let hidden: Vec<_> =
+                            source.metadata.iter().chain(merged).cloned().collect();
                         let kind = SelectItemQualifiedWildcardKind::ObjectName(name);
-                        SelectItem::QualifiedWildcard(
-                            kind,
-                            self.excluding(options.clone(), &hidden),
-                        )
+                        SelectItem::QualifiedWildcard(kind, excluding(options.clone(), &hidden))
                     }));
                 }
                 SelectItem::QualifiedWildcard(
@@ -214,7 +210,7 @@ impl Rewriter<'_> {
                         name.0.last().and_then(ObjectNamePart::as_ident).map(normalized);
                     let source =
                         sources.iter().find(|it| Some(normalized(&it.qualifier)) == qualifier);
-                    let options = self.excluding(options, source.map_or(&[], |it| &it.metadata));
+                    let options = excluding(options, source.map_or(&[], |it| &it.metadata));
                     let kind = SelectItemQualifiedWildcardKind::ObjectName(name);
                     select.projection.push(SelectItem::QualifiedWildcard(kind, options));
                 }
@@ -313,36 +309,20 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    /// Adds `hidden` to the `EXCLUDE` or `EXCEPT` list of a wildcard.
-    fn excluding(
-        &self,
-        mut options: WildcardAdditionalOptions,
-        hidden: &[ObjectName],
-    ) -> WildcardAdditionalOptions {
-        let mut names = match options.opt_exclude.take() {
-            Some(ExcludeSelectItem::Single(name)) => vec![name],
-            Some(ExcludeSelectItem::Multiple(names)) => names,
-            None => Vec::new(),
-        };
-        if let Some(except) = options.opt_except.take() {
-            let all = [except.first_element].into_iter().chain(except.additional_elements);
-            names.extend(all.map(|name| ObjectName::from(vec![name])));
-        }
-        names.iter_mut().for_each(|name| self.fix_column(name));
-        for name in hidden {
-            if !names.contains(name) {
-                names.push(name.clone());
-            }
-        }
-        options.opt_exclude = (!names.is_empty()).then_some(ExcludeSelectItem::Multiple(names));
-        options
-    }
-
     fn fix_column(&self, name: &mut ObjectName) {
         if let Some(ObjectNamePart::Identifier(column)) = name.0.last_mut() {
             self.spelling.fix_name(column);
         }
     }
+}
+
+/// A wildcard's options, which leave out the columns `hidden`.
+fn excluding(
+    options: WildcardAdditionalOptions,
+    hidden: &[ObjectName],
+) -> WildcardAdditionalOptions {
+    let opt_exclude = (!hidden.is_empty()).then(|| ExcludeSelectItem::Multiple(hidden.to_vec()));
+    WildcardAdditionalOptions { opt_exclude, ..options }
 }
 
 fn alias_of(factor: &TableFactor) -> Option<&Ident> {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
-use datafusion::arrow::datatypes::{DataType, SchemaRef};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -17,16 +17,16 @@ use futures_util::future::try_join_all;
 use futures_util::{TryStreamExt as _, stream};
 use keld_client::Client;
 
+use crate::name::{DATABASE, SCHEMA};
+use crate::provider::TopicTable;
 use crate::rewrite::{References, TableReference};
 use crate::statement::{CreateTable, Name, Query};
-use crate::table::{Tables, TopicTable};
+use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
-    ErrorKind, Progress, Result, Settings, StatementContext, catalog, postgres_catalog, windows,
+    ErrorKind, Progress, Result, Settings, StatementContext, catalog, postgres_catalog,
+    result_columns, windows,
 };
-
-pub(crate) const DATABASE: &str = "keld";
-pub(crate) const SCHEMA: &str = "public";
 
 /// The memory pool and the temporary files that the sessions of a process share.
 #[derive(Clone, Debug)]
@@ -145,7 +145,7 @@ impl Session {
         let plan = plan?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
-        Ok(Planned { plan: json_as_text(plan)?, tables, state })
+        Ok(Planned { plan: result_columns::present(plan, query)?, tables, state })
     }
 
     /// Runs `SHOW TABLES`.
@@ -201,23 +201,6 @@ async fn resolve(
         None => Arc::new(catalog::resolve(context, &table.name, table.is_latest).await?),
     };
     Ok((table.key(), spec))
-}
-
-/// Converts the results of `->`, which are Arrow unions, to JSON text.
-fn json_as_text(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let is_union = |data_type: &DataType| matches!(data_type, DataType::Union(..));
-    if !plan.schema().fields().iter().any(|field| is_union(field.data_type())) {
-        return Ok(plan);
-    }
-    let columns = plan.schema().iter().map(|(qualifier, field)| {
-        let column = Expr::from((qualifier, field));
-        if !is_union(field.data_type()) {
-            return column;
-        }
-        datafusion_functions_json::functions::json_union_to_text(column).alias(field.name())
-    });
-    let columns: Vec<Expr> = columns.collect();
-    Ok(LogicalPlanBuilder::from(plan).project(columns)?.build()?)
 }
 
 impl Planned {

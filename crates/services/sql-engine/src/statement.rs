@@ -1,26 +1,30 @@
 //! Parses scripts into statements.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
-use datafusion::sql::sqlparser::ast::{self, Ident};
-use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::ast;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use crate::types::ColumnType;
-use crate::{ErrorKind, Result, SqlError, postgres_catalog};
+use crate::{ErrorKind, Result, SqlError};
 use script::Source;
 
+mod catalog_query;
 mod declare;
+mod dialect;
 mod script;
 
+pub use crate::name::Name;
 pub use script::is_complete;
+pub(crate) use script::parse_generated;
 
 /// The longest script.
 pub const SCRIPT_BYTES_MAX: usize = 4 << 20;
 const STATEMENT_BYTES_MAX: usize = 256 << 10;
 const NESTING_MAX: usize = 32;
+/// The catalog's parser takes twice as long for each level of function calls.
+const CATALOG_NESTING_MAX: usize = 10;
 const OPERATORS_MAX: usize = 1000;
 
 /// A parsed statement.
@@ -110,60 +114,6 @@ pub struct CreateView {
     pub query: Query,
 }
 
-/// The name of a table or a column, as it was written.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Name {
-    /// The name without quotes.
-    pub text: String,
-    is_quoted: bool,
-}
-
-impl Name {
-    /// A name that matches only `text`.
-    pub fn exact(text: &str) -> Self {
-        Self { text: text.to_owned(), is_quoted: true }
-    }
-
-    pub(crate) fn of(identifier: &Ident) -> Self {
-        Self { text: identifier.value.clone(), is_quoted: identifier.quote_style.is_some() }
-    }
-
-    /// The table name `a.b.c`, without the prefix `public.` or `keld.public.` that tools add.
-    pub(crate) fn of_table(parts: &[Ident]) -> Self {
-        let is = |part: &Ident, word: &str| part.value.eq_ignore_ascii_case(word);
-        let parts = match parts {
-            [schema, rest @ ..] if is(schema, crate::session::SCHEMA) && !rest.is_empty() => rest,
-            [database, schema, _, ..]
-                if is(database, crate::session::DATABASE) && is(schema, crate::session::SCHEMA) =>
-            {
-                &parts[2..]
-            }
-            _ => parts,
-        };
-        let text = parts.iter().map(|part| part.value.as_str()).collect::<Vec<_>>().join(".");
-        Self { text, is_quoted: parts.iter().all(|part| part.quote_style.is_some()) }
-    }
-
-    /// The candidate that this name means. An unquoted name matches its own spelling, then the
-    /// lowercase one, then any other case if only one candidate has it.
-    pub fn find<'c>(&self, candidates: impl Iterator<Item = &'c str>) -> Option<&'c str> {
-        let lowercase = self.text.to_lowercase();
-        let mut similar: Vec<&str> =
-            candidates.filter(|it| it.to_lowercase() == lowercase).collect();
-        similar.dedup();
-        let spelled = |text: &str| similar.iter().copied().find(|it| *it == text);
-        let other =
-            || spelled(&lowercase).or(similar.first().copied().filter(|_| similar.len() == 1));
-        spelled(&self.text).or_else(|| other().filter(|_| !self.is_quoted))
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
 impl Query {
     /// Parses the text of one query.
     pub fn parse(text: &str) -> Result<Self> {
@@ -196,15 +146,15 @@ pub fn parse(script: &str) -> Result<Vec<Statement>> {
 }
 
 fn parse_statement(source: &Source<'_>) -> Result<Statement> {
-    // Each level of parentheses can take several levels of the parser.
-    let parser = Parser::new(&GenericDialect {}).with_recursion_limit(4 * NESTING_MAX);
-    let mut parser = parser.with_tokens_with_locations(source.tokens.clone());
+    let dialect = source.dialect();
+    let mut parser = source.parser(&dialect);
     let first = parser.next_token().token.to_string().to_lowercase();
     let statement = match first.as_str() {
         "select" | "with" | "values" | "explain" | "("
-            if postgres_catalog::is_named(&source.tokens) =>
+            if catalog_query::is_named(&source.tokens) =>
         {
-            let syntax = postgres_catalog::parse(source.text)?;
+            script::check_complexity(&source.tokens, CATALOG_NESTING_MAX)?;
+            let syntax = catalog_query::parse(source.text)?;
             return Ok(Statement::Query(Query {
                 is_catalog: true,
                 ..Query::new(source.text.to_owned(), syntax)?
@@ -312,8 +262,8 @@ fn unsupported(source: &Source<'_>) -> SqlError {
     )
 }
 
-pub(crate) fn too_deep() -> SqlError {
+fn too_deep(nesting_max: usize) -> SqlError {
     ErrorKind::Limit
-        .error(format!("the statement is nested more than {NESTING_MAX} levels deep"))
+        .error(format!("the statement is nested more than {nesting_max} levels deep"))
         .with_hint("name subqueries with WITH")
 }

@@ -11,6 +11,7 @@ use crate::{ErrorKind, Result};
 
 pub(crate) mod from_json;
 pub(crate) mod from_schema;
+pub(crate) mod scalars;
 
 /// The time zone of all timestamps.
 pub const UTC: &str = "+00:00";

@@ -11,9 +11,9 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, TableScan, Union, Unnest};
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
-use keld_sql_engine::table::{Metadata, RowSource, TopicTable};
+use keld_sql_engine::table::{Metadata, RowSource};
 use keld_sql_engine::types::Column;
-use keld_sql_engine::{Planned, Result, StatementContext};
+use keld_sql_engine::{Planned, Result, StatementContext, TopicTable};
 use keld_streams::{BatchOutput, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};

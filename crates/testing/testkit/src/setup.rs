@@ -45,6 +45,8 @@ pub fn all() -> Result<()> {
     python()?;
     events_python()?;
     duckdb_python()?;
+    sql_python()?;
+    sql_jdbc()?;
     rsyslog()?;
     journalctl()?;
     postgres()?;
@@ -288,6 +290,16 @@ pub fn events_python() -> Result<PathBuf> {
 /// A Python interpreter with DuckDB and its Iceberg extension.
 pub fn duckdb_python() -> Result<PathBuf> {
     python_with("duckdb-python", "requirements-duckdb.txt")
+}
+
+/// A Python interpreter with the Kafka clients, psycopg and DuckDB, for the SQL tests.
+pub fn sql_python() -> Result<PathBuf> {
+    python_with("sql-python", "requirements-sql.txt")
+}
+
+/// The classes of the SQL tests' JDBC program. Debezium's jars include PostgreSQL's driver.
+pub fn sql_jdbc() -> Result<PathBuf> {
+    javac("sql-jdbc", &debezium_jars()?, &["SqlJdbc.java"])
 }
 
 /// A Python interpreter with the Kubernetes object schemas installed.

@@ -80,10 +80,21 @@ fn run_on(
     if arguments.server.serve {
         return runtime.block_on(server::run(arguments, engine, client, settings, terminal));
     }
+    // The client's messages say why a statement is waiting, such as an unreachable broker.
+    let messages = tracing_subscriber::fmt().with_max_level(tracing::Level::INFO).with_ansi(false);
+    messages
+        .without_time()
+        .with_level(false)
+        .with_target(false)
+        .with_writer(std::io::stderr)
+        .try_init()
+        .ok();
     let env = client.env().clone();
     let session = engine.session(client, "keld", settings).map_err(failure)?;
     let executor = executor::Executor { session, is_read_only: arguments.read_only };
     if arguments.events {
+        let memory_limit = arguments.memory_limit;
+        runtime.spawn_blocking(move || events::guard_memory(memory_limit));
         runtime.block_on(events::run(executor, arguments.format(), &env, terminal));
         return Ok(());
     }

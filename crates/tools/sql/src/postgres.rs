@@ -1,4 +1,4 @@
-//! The server for PostgreSQL clients. `pgwire` supplies the messages and the TLS negotiation.
+//! The server for PostgreSQL clients. `pgwire` supplies the messages.
 //!
 //! Its query handlers are not used, because they buffer whole results and cannot cancel a query
 //! that has started to send rows.
@@ -12,11 +12,11 @@ use keld_cli::SqlArgs;
 use keld_client::Client;
 use keld_ops::command_error::Failure;
 use keld_sql_engine::{Engine, Settings};
-use pgwire::tokio::TlsAcceptor;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
+use tokio_rustls::TlsAcceptor;
 
 use authentication::Authentication;
 
@@ -113,7 +113,5 @@ fn tls_acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Failure> 
     let config = builder
         .with_safe_default_protocol_versions()
         .and_then(|it| it.with_no_client_auth().with_single_cert(chain, private));
-    let mut config = config.map_err(|error| invalid(certificate, &error))?;
-    config.alpn_protocols = vec![b"postgresql".to_vec()];
-    Ok(Arc::new(config).into())
+    Ok(Arc::new(config.map_err(|error| invalid(certificate, &error))?).into())
 }

@@ -63,8 +63,8 @@ async fn watched<T>(
         tokio::select! {
             biased;
             _ = interrupts.recv() => return Err(Failure::failed("the statement was canceled")),
-            result = &mut work => return result.map_err(failure),
             () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
+            result = &mut work => return result.map_err(failure),
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::scan::RangeReader;
 use crate::table::TableSpec;
 use crate::types::from_json::Inference;
 use crate::types::from_schema;
-use crate::{OffsetRange, Result, StatementContext};
+use crate::{ErrorKind, OffsetRange, Result, StatementContext};
 
 const PARTITIONS_MAX: usize = 16;
 
@@ -29,8 +29,12 @@ pub(super) async fn infer(context: &StatementContext, topic: &str) -> Result<Tab
     let keys = || records.iter().filter_map(|record| record.key.as_deref());
     let values = || records.iter().filter_map(|record| record.value.as_deref());
     let schemas = context.schemas();
-    for ids in [schemas.missing(values()), schemas.missing(keys())] {
-        schemas.load(ids.into_iter().take(SCHEMAS_MAX).collect()).await?;
+    let load = |ids: BTreeSet<i32>| schemas.load(ids.into_iter().take(SCHEMAS_MAX).collect());
+    load(schemas.missing(values())).await?;
+    match load(schemas.missing(keys())).await {
+        // Numeric keys often look like the wire format, and must not need access to the registry.
+        Err(error) if error.kind == ErrorKind::Denied => {}
+        loaded => loaded?,
     }
     let has_schema = |data| schemas.split(data).is_ok_and(|wire| wire.to_json().is_ok());
     let mut table = TableSpec {

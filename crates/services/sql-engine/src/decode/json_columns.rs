@@ -15,7 +15,7 @@ use datafusion::arrow::datatypes::Field;
 use datafusion::arrow::error::ArrowError;
 use jiter::{Jiter, JiterError, NumberInt, Peek};
 
-use super::scalars;
+use crate::types::scalars;
 use crate::types::{Column, ColumnType, UTC};
 
 /// Up to this number of columns, comparing names is faster than hashing them.

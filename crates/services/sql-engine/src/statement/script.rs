@@ -1,10 +1,12 @@
 //! Splits a script into statements, and checks their size before they are parsed.
 
+use datafusion::sql::sqlparser::ast::Query;
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::parser::ParserError;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 
+use super::dialect::BoundedDialect;
 use super::{NESTING_MAX, OPERATORS_MAX, SCRIPT_BYTES_MAX, STATEMENT_BYTES_MAX, too_deep};
 use crate::{ErrorKind, Result};
 
@@ -15,6 +17,20 @@ pub(super) struct Source<'s> {
 }
 
 impl<'s> Source<'s> {
+    pub(super) fn dialect(&self) -> BoundedDialect {
+        let is = |it: &TokenWithSpan, keyword| matches!(&it.token, Token::Word(word) if word.keyword == keyword);
+        let is_declaration = self.tokens.first().is_some_and(|it| is(it, Keyword::CREATE))
+            && self.tokens.iter().take(4).any(|it| is(it, Keyword::TABLE));
+        BoundedDialect::new(self.tokens.len(), is_declaration)
+    }
+
+    pub(super) fn parser<'d>(&self, dialect: &'d BoundedDialect) -> Parser<'d> {
+        // Each level of parentheses can take several levels of the parser.
+        Parser::new(dialect)
+            .with_recursion_limit(4 * NESTING_MAX)
+            .with_tokens_with_locations(self.tokens.clone())
+    }
+
     /// The text from the token at `location` to the end.
     pub(super) fn text_from(&self, location: Location) -> &'s str {
         let start = self.tokens.first().map_or(location, |first| first.span.start);
@@ -24,14 +40,33 @@ impl<'s> Source<'s> {
     }
 }
 
+/// Parses a query that this crate has generated.
+pub(crate) fn parse_generated(text: &str) -> Result<Box<Query>> {
+    let source = Source { text, tokens: tokenize(text)? };
+    Ok(source.parser(&source.dialect()).parse_query()?)
+}
+
+/// Makes `user` an ordinary name, because many records have such a field.
+fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
+    let tokens = Tokenizer::new(&GenericDialect {}, text).tokenize_with_location();
+    let mut tokens = tokens.map_err(ParserError::from)?;
+    for TokenWithSpan { token, .. } in &mut tokens {
+        if let Token::Word(word) = token
+            && word.keyword == Keyword::USER
+        {
+            word.keyword = Keyword::NoKeyword;
+        }
+    }
+    Ok(tokens)
+}
+
 pub(super) fn split(script: &str) -> Result<Vec<Source<'_>>> {
     if script.len() > SCRIPT_BYTES_MAX {
         return Err(too_long("script", SCRIPT_BYTES_MAX));
     }
-    let tokens = Tokenizer::new(&GenericDialect {}, script).tokenize_with_location();
     let mut cursor = Cursor { rest: script, location: Location::new(1, 1) };
     let mut sources = Vec::new();
-    for tokens in tokens.map_err(ParserError::from)?.split(|it| it.token == Token::SemiColon) {
+    for tokens in tokenize(script)?.split(|it| it.token == Token::SemiColon) {
         let is_content = |it: &&TokenWithSpan| !matches!(it.token, Token::Whitespace(_));
         let (Some(first), Some(last)) =
             (tokens.iter().find(is_content), tokens.iter().rfind(is_content))
@@ -44,7 +79,7 @@ pub(super) fn split(script: &str) -> Result<Vec<Source<'_>>> {
             return Err(too_long("statement", STATEMENT_BYTES_MAX));
         }
         let tokens: Vec<_> = tokens.iter().filter(is_content).cloned().collect();
-        check_complexity(&tokens)?;
+        check_complexity(&tokens, NESTING_MAX)?;
         sources.push(Source { text, tokens });
     }
     Ok(sources)
@@ -68,7 +103,7 @@ fn too_long(what: &str, bytes_max: usize) -> crate::SqlError {
 
 /// The parser builds a chain such as `1 + 1 + …` without recursion, but everything after it
 /// recurses. So operators count against a limit of their own.
-fn check_complexity(tokens: &[TokenWithSpan]) -> Result<()> {
+pub(super) fn check_complexity(tokens: &[TokenWithSpan], nesting_max: usize) -> Result<()> {
     let (mut depth, mut operators, mut previous) = (0_usize, 0, &Token::Comma);
     for TokenWithSpan { token, .. } in tokens {
         match token {
@@ -76,6 +111,10 @@ fn check_complexity(tokens: &[TokenWithSpan]) -> Result<()> {
             Token::LBracket | Token::LBrace => (depth, operators) = (depth + 1, operators + 1),
             Token::RParen | Token::RBracket | Token::RBrace => depth = depth.saturating_sub(1),
             Token::Minus if matches!(previous, Token::Comma | Token::LParen) => {}
+            Token::Word(word) if word.keyword == Keyword::CASE && *previous != Token::Period => {
+                depth += 1
+            }
+            Token::Word(word) if word.keyword == Keyword::END => depth = depth.saturating_sub(1),
             Token::Word(word) => operators += usize::from(is_operator(word.keyword)),
             Token::Comma
             | Token::Period
@@ -84,8 +123,8 @@ fn check_complexity(tokens: &[TokenWithSpan]) -> Result<()> {
             | Token::Placeholder(_) => {}
             _ => operators += 1,
         }
-        if depth > NESTING_MAX {
-            return Err(too_deep());
+        if depth > nesting_max {
+            return Err(too_deep(nesting_max));
         }
         previous = token;
     }

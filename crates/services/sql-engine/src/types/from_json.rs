@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use jiter::{Jiter, JiterResult, Peek};
 
+use super::scalars;
 use super::{Column, ColumnType, DEPTH_MAX, FIELDS_MAX, PRECISION_MAX};
-use crate::decode::scalars;
 
 /// A nested object with more fields than this is taken for a map, and becomes JSON text.
 const NESTED_FIELDS_MAX: usize = 100;

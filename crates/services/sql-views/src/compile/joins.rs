@@ -146,7 +146,7 @@ impl<'t> Compiler<'t, '_> {
             is_outer,
             schema: Arc::clone(&flow.schema),
         };
-        flow.steps.push(Arc::new(Step::Lookup(join)));
+        flow.steps.push(Arc::new(Step::Lookup(Box::new(move |changes| join.apply(changes)))));
         Ok(flow)
     }
 

@@ -8,7 +8,6 @@ use datafusion::arrow::datatypes::{DataType, SchemaRef};
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::{ErrorKind, Result};
 
-use super::lookup::LookupJoin;
 use crate::changes::{Changes, Origin, batch_of, json_array};
 
 /// A stateless operator.
@@ -17,8 +16,11 @@ pub(crate) enum Step {
     Project(Projection),
     /// Repeats each row for the items of the list in a column. A null or empty list drops the row.
     Unnest(usize, SchemaRef),
-    Lookup(LookupJoin),
+    /// Adds the matching rows of a lookup table.
+    Lookup(Box<Lookup>),
 }
+
+type Lookup = dyn Fn(&Changes) -> Result<Changes> + Send + Sync;
 
 /// Expressions, and the schema of their results.
 #[derive(Clone)]
@@ -61,7 +63,7 @@ pub(crate) fn apply(steps: &[Arc<Step>], mut changes: Changes) -> Result<Option<
                 Changes { rows: projection.evaluate(&changes.rows)?, ..changes }
             }
             Step::Unnest(column, schema) => unnest(&changes, *column, schema)?,
-            Step::Lookup(join) => join.apply(&changes)?,
+            Step::Lookup(join) => join(&changes)?,
         };
     }
     Ok(Some(changes).filter(|changes| !changes.origins.is_empty()))

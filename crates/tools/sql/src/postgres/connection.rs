@@ -87,7 +87,8 @@ impl Connection {
                 biased;
                 () = cancel.notified() => Err(ErrorKind::Canceled.error("canceling statement due to user request").into()),
                 handled = self.handle(message) => handled,
-                () = closed(watcher) => break,
+                // A busy query leaves no budget for this branch.
+                () = tokio::task::unconstrained(closed(watcher)) => break,
             };
             match handled {
                 Ok(()) => {}

@@ -6,18 +6,27 @@ use std::task::Poll;
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use keld_sql_engine::SqlError;
+use pgwire::api::{ClientInfo as _, DefaultClient, PgWireConnectionState};
 use pgwire::error::{ErrorInfo, PgWireError};
 use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
-use pgwire::tokio::server::{MaybeTls, PgWireMessageServerCodec};
-use tokio::io::Interest;
+use pgwire::tokio::server::PgWireMessageServerCodec;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use tokio_util::codec::Framed;
+use tokio_util::either::Either;
 
 /// The longest message from a client. `pgwire` would buffer 1 GiB.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
+/// The SSLRequest and GSSENCRequest messages.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+const GSS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 48];
+
 pub(super) struct Socket {
-    pub(super) framed: Framed<MaybeTls, PgWireMessageServerCodec<()>>,
+    pub(super) framed:
+        Framed<Either<TcpStream, TlsStream<TcpStream>>, PgWireMessageServerCodec<()>>,
 }
 
 /// Why a message was not processed.
@@ -58,6 +67,33 @@ impl From<io::Error> for Failed {
 }
 
 impl Socket {
+    /// Answers the client's requests for encryption, up to its startup message.
+    pub(super) async fn negotiate(
+        mut stream: TcpStream,
+        tls: Option<&TlsAcceptor>,
+    ) -> io::Result<Self> {
+        stream.set_nodelay(true)?;
+        let (peer, mut start) = (stream.peer_addr()?, [0; 8]);
+        // Nothing is read ahead, so no plaintext can be smuggled into the encrypted session.
+        let (stream, read) = loop {
+            stream.read_exact(&mut start).await?;
+            match (start, tls) {
+                (SSL_REQUEST, Some(tls)) => {
+                    stream.write_all(b"S").await?;
+                    break (Either::Right(tls.accept(stream).await?), &[][..]);
+                }
+                (SSL_REQUEST | GSS_REQUEST, _) => stream.write_all(b"N").await?,
+                _ => break (Either::Left(stream), &start[..]),
+            }
+        };
+        let client = DefaultClient::new(peer, matches!(stream, Either::Right(_)));
+        let mut parts = Framed::new(stream, PgWireMessageServerCodec::new(client)).into_parts();
+        parts.read_buf.extend_from_slice(read);
+        let mut framed = Framed::from_parts(parts);
+        framed.set_state(PgWireConnectionState::AwaitingStartup);
+        Ok(Self { framed })
+    }
+
     /// Returns the next message, or `None` if the connection has ended.
     pub(super) async fn receive(&mut self) -> io::Result<Option<PgWireFrontendMessage>> {
         let received = poll_fn(|context| match self.framed.poll_next_unpin(context) {

@@ -84,11 +84,7 @@ async fn start(
     server: &Server,
     stream: TcpStream,
 ) -> io::Result<Option<(Socket, Executor, (i32, i32))>> {
-    let Some(framed) = pgwire::tokio::server::negotiate_tls(stream, server.tls.clone()).await?
-    else {
-        return Ok(None);
-    };
-    let mut socket = Socket { framed };
+    let mut socket = Socket::negotiate(stream, server.tls.as_ref()).await?;
     let startup = match socket.receive().await? {
         Some(Frontend::Startup(startup)) => startup,
         Some(Frontend::CancelRequest(request)) => {

@@ -1,1 +1,104 @@
-//! x
+//! Starts brokers for the SQL tests, which are in `tests/python/sql` because their clients are
+//! Python's and their oracle is DuckDB.
+
+use std::process::Command;
+
+use keld_testkit::{Broker, CLUSTER_ID, NodeOptions, TestNode, free_port, setup};
+
+/// Runs Python test modules or classes against `node`, with additional environment variables.
+fn run(node: &TestNode, tests: &[&str], variables: &[(&str, String)]) {
+    let mut python = Command::new(setup::sql_python().expect("Python"));
+    python.args(["-B", "-m", "unittest", "-v"]).args(tests);
+    python.current_dir(setup::tests_directory().join("python/sql"));
+    python.env("KELD", setup::keld_binary().expect("keld"));
+    python.env("KELD_SQL", env!("CARGO_BIN_EXE_keld-sql")).env("BOOTSTRAP", node.bootstrap());
+    let output = python.envs(variables.iter().cloned()).output().expect("Python runs");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && !text.contains("Ran 0 tests"), "{text}");
+    println!("{text}");
+}
+
+fn keld() -> TestNode {
+    TestNode::keld().expect("a node")
+}
+
+#[test]
+fn queries_read_topics() {
+    run(&keld(), &["test_queries", "test_command_line"], &[]);
+}
+
+#[test]
+fn bad_input_fails_with_its_cause() {
+    run(&keld(), &["test_bad_input"], &[]);
+}
+
+#[test]
+fn types_come_from_the_schema_registry() {
+    let url = format!("http://127.0.0.1:{}", free_port().expect("a port"));
+    let options = NodeOptions::default().with("keld.registry.listeners", &url);
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    run(&node, &["test_registry"], &[("REGISTRY", url)]);
+}
+
+#[test]
+fn random_queries_and_tpch_give_duckdbs_results() {
+    run(&keld(), &["test_duckdb"], &[]);
+}
+
+#[test]
+fn postgresql_clients_list_tables_and_run_queries() {
+    let class_path =
+        [setup::debezium_jars().expect("jars").join("*"), setup::sql_jdbc().expect("classes")];
+    let class_path = std::env::join_paths(class_path).expect("a class path");
+    let psql = setup::postgres().expect("PostgreSQL").join("psql");
+    let variables = [
+        ("JDBC_CLASS_PATH", class_path.display().to_string()),
+        ("PSQL", psql.display().to_string()),
+    ];
+    run(&keld(), &["test_postgres"], &variables);
+}
+
+#[test]
+fn postgresql_clients_act_as_cluster_users() {
+    let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
+    let secured = format!("127.0.0.1:{}", free_port().expect("a port"));
+    let clients = format!("PLAINTEXT://{},USERS://{secured}", node.bootstrap());
+    let audit_log = node.directory().join("audit.log").display().to_string();
+    let users = "org.apache.kafka.common.security.plain.PlainLoginModule required \
+        user_service=\"service-secret\" user_anna=\"anna-secret\";";
+    for (name, value) in [
+        ("listeners", &*format!("{clients},CONTROLLER://{}", node.controller())),
+        ("advertised.listeners", &clients),
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,USERS:SASL_PLAINTEXT",
+        ),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("listener.name.users.plain.sasl.jaas.config", users),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS;User:service"),
+        ("keld.audit.file", &audit_log),
+    ] {
+        node.set_property(name, value).expect("written");
+    }
+    let (status, output) = node.format(&["-t", CLUSTER_ID]).expect("formatted");
+    assert!(status.success(), "{output}");
+    node.start().expect("started");
+    run(&node, &["test_access"], &[("SASL_BOOTSTRAP", secured), ("AUDIT_LOG", audit_log)]);
+}
+
+#[test]
+fn views_write_their_topics() {
+    run(&keld(), &["test_views"], &[]);
+}
+
+#[test]
+fn views_equal_their_queries_after_kills() {
+    run(&keld(), &["test_views_under_faults"], &[]);
+}
+
+#[test]
+fn queries_and_views_work_on_apache_kafka() {
+    let kafka = TestNode::kafka().expect("Kafka");
+    run(&kafka, &["test_queries", "test_views.Windows"], &[]);
+}

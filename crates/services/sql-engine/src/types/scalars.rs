@@ -5,7 +5,7 @@ use datafusion::arrow::compute::kernels::cast_utils::{Parser, parse_decimal, str
 use datafusion::arrow::datatypes::{Date32Type, Decimal128Type};
 use std::sync::LazyLock;
 
-use crate::types::{PRECISION_MAX, UTC};
+use super::{PRECISION_MAX, UTC};
 
 static ZONE: LazyLock<Tz> = LazyLock::new(|| UTC.parse().expect("a valid offset"));
 
@@ -20,7 +20,7 @@ pub(crate) fn timestamp(text: &str) -> Option<i64> {
 }
 
 /// An integer, also if it is written as `5.0` or `1e3`.
-pub(super) fn integer(text: &str) -> Option<i64> {
+pub(crate) fn integer(text: &str) -> Option<i64> {
     /// Larger floats do not hold every integer.
     const EXACT_MAX: f64 = (1_u64 << 53) as f64;
     text.parse().ok().or_else(|| {
@@ -30,7 +30,7 @@ pub(super) fn integer(text: &str) -> Option<i64> {
 }
 
 /// The unscaled value of a decimal. Extra fraction digits are rounded, as in PostgreSQL.
-pub(super) fn decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
+pub(crate) fn decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
     // Arrow's parser counts digits and exponents in small integers.
     if text.len() > 100 || text.split_once(['e', 'E']).is_some_and(|(_, power)| power.len() > 3) {
         return None;

@@ -1,0 +1,109 @@
+//! Names the columns of a result after their SQL text. DataFusion's names show its internals, as in
+//! `sum(orders.total * Int64(2))`.
+
+use std::collections::HashSet;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::sql::sqlparser::ast::{self, Ident, SelectItem, SetExpr};
+use datafusion_functions_json::functions::json_union_to_text;
+
+use crate::Result;
+use crate::statement::Query;
+
+/// The expression inside any casts and parentheses, which DataFusion leaves out of a name.
+fn uncast(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Cast { expr: inner, .. } | ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+/// The name of a column without an alias.
+fn default_name(expr: &ast::Expr) -> String {
+    match uncast(expr) {
+        ast::Expr::Identifier(name) => name.value.clone(),
+        ast::Expr::CompoundIdentifier(parts) if !parts.is_empty() => {
+            parts[parts.len() - 1].value.clone()
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Gives an alias to each item that repeats another, as in `SELECT at, at::date`, which DataFusion
+/// would refuse.
+pub(crate) fn alias_repeated(items: &mut [SelectItem]) {
+    let mut seen = HashSet::new();
+    for (index, item) in items.iter_mut().enumerate() {
+        if let SelectItem::UnnamedExpr(expr) = item
+            && !seen.insert(uncast(expr).to_string())
+        {
+            let alias = Ident::with_quote('"', format!("{}_{index}", default_name(expr)));
+            *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
+        }
+    }
+}
+
+/// The items of the `SELECT` that names the result's columns.
+fn select_items(mut body: &SetExpr) -> &[SelectItem] {
+    loop {
+        body = match body {
+            SetExpr::Select(select) => return &select.projection,
+            SetExpr::Query(query) => &query.body,
+            SetExpr::SetOperation { left, .. } => left,
+            _ => return &[],
+        };
+    }
+}
+
+/// Renames the columns of `plan`, and converts the results of `->`, which are Arrow unions, to JSON
+/// text.
+pub(crate) fn present(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
+    let (ast::Statement::Query(syntax), false) = (&*query.syntax, query.is_catalog) else {
+        return Ok(plan);
+    };
+    let (items, count) = (select_items(&syntax.body), plan.schema().fields().len());
+    let is_single = |item: &&SelectItem| {
+        matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. })
+    };
+    // Items are matched with columns from both ends, up to the first wildcard.
+    let mut sources: Vec<Option<&SelectItem>> = vec![None; count];
+    if count >= items.len() {
+        sources
+            .iter_mut()
+            .rev()
+            .zip(items.iter().rev().take_while(is_single))
+            .for_each(|(source, it)| *source = Some(it));
+        sources
+            .iter_mut()
+            .zip(items.iter().take_while(is_single))
+            .for_each(|(source, it)| *source = Some(it));
+    }
+    // `unnest` of a struct is one item with several columns.
+    if count > items.len() && items.iter().all(|item| is_single(&item)) {
+        sources.fill(None);
+    }
+    let mut taken: HashSet<String> =
+        plan.schema().fields().iter().map(|it| it.name().to_lowercase()).collect();
+    let columns = plan.schema().iter().zip(sources).map(|((qualifier, field), source)| {
+        let name = match source {
+            Some(SelectItem::UnnamedExpr(expr)) => {
+                Some(default_name(expr)).filter(|it| taken.insert(it.to_lowercase()))
+            }
+            _ => None,
+        };
+        let column = Expr::from((qualifier, field));
+        match (field.data_type(), name) {
+            (DataType::Union(..), name) => {
+                json_union_to_text(column).alias(name.as_ref().unwrap_or(field.name()))
+            }
+            (_, Some(name)) => column.alias(name),
+            (_, None) => column,
+        }
+    });
+    let columns: Vec<Expr> = columns.collect();
+    if columns.iter().all(|column| matches!(column, Expr::Column(_))) {
+        return Ok(plan);
+    }
+    Ok(LogicalPlanBuilder::from(plan).project(columns)?.build()?)
+}

@@ -1,0 +1,70 @@
+"""PostgreSQL clients have the identity and the ACLs of a cluster user."""
+
+import os
+import subprocess
+import unittest
+from pathlib import Path
+
+import psycopg
+from support import BOOTSTRAP, KELD, Server, create, eventually, topics
+
+LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="service" password="service-secret";'
+SERVICE = ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={LOGIN}"]
+
+
+def allow(operations, topic):
+    subprocess.run(
+        [KELD, "acl", "add", "anna", operations, "-t", topic, "-b", BOOTSTRAP], check=True, capture_output=True
+    )
+
+
+class Access(unittest.TestCase):
+    def test_users_have_only_their_own_permissions(self):
+        for topic in ["open", "listed", "payroll"]:
+            create(topic, [{"n": 1}])
+        allow("read", "open")
+        allow("describe", "listed")
+        server = Server(*SERVICE, bootstrap=os.environ["SASL_BOOTSTRAP"])
+        self.addCleanup(server.close)
+        for user, password in [
+            ("anna", "wrong"),
+            ("service", 'x" password="service-secret'),
+            ("nobody", "anna-secret"),
+        ]:
+            with self.assertRaisesRegex(psycopg.OperationalError, "authentication failed"):
+                server.connect(user=user, password=password)
+        service = self.enterContext(server.connect(user="service", password="service-secret"))
+        anna = self.enterContext(server.connect(password="anna-secret"))
+        notices = []
+        anna.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+
+        def assert_denied(statement):
+            with self.assertRaises(psycopg.errors.InsufficientPrivilege, msg=statement):
+                anna.execute(statement)
+
+        self.assertEqual(anna.execute("select n from open").fetchall(), [(1,)])
+        self.assertIn("you lack Read on topic _keld_sql", notices[0])
+        listed = "select table_name from information_schema.tables where table_schema = 'public' order by 1"
+        self.assertEqual(anna.execute(listed).fetchall(), [("listed",), ("open",)])
+        for topic in ["payroll", "listed"]:
+            assert_denied(f"select count(*) from {topic}")
+        audit_log = Path(os.environ["AUDIT_LOG"])
+        eventually(
+            "the audit event",
+            lambda: any("User:anna" in it and "payroll" in it for it in audit_log.read_text().splitlines()),
+        )
+
+        # The server may read everything, but runs a view only if its creator may.
+        service.execute("create stream salaries as select n from payroll")
+        allow("read", "_keld_sql")
+        allow("all", "mine*")
+        assert_denied("create stream mine as select n from open")
+        eventually("the topic of the refused stream to be deleted", lambda: "mine" not in topics())
+        allow("write", "_keld_sql")
+        assert_denied("create stream mine as select n from salaries")
+        allow("describe", "salaries")
+        assert_denied("create stream mine as select n from salaries")
+        assert_denied("create stream theirs as select n from open")
+        anna.execute("create stream mine2 as select n from open")
+        service.execute("wait for mine2")
+        self.assertEqual(anna.execute("select n from mine2").fetchall(), [(1,)])

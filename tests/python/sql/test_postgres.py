@@ -1,0 +1,169 @@
+"""psql, psycopg and JDBC."""
+
+import contextlib
+import datetime
+import decimal
+import os
+import socket
+import struct
+import subprocess
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+
+import psycopg
+from support import KELD, TIMEOUT_S, Server, create, error, eventually, run
+
+NEW_YEAR = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
+ENDLESS = "select count(*) from generate_series(1, 1000000000000) where value % 2 = 3"
+
+
+class Postgres(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        sale = {"tags": ["a"], "owner": {"n": 1}}
+        create(
+            "sales",
+            [
+                {"id": n, "name": f"n{n}", "amount": n + 0.5, "at": f"2026-01-0{n}T12:00:00Z"} | sale
+                for n in range(1, 9)
+            ],
+        )
+        create("Web.Visits", [{"userId": 1}, b"not JSON"])
+        cls.server = Server()
+        cls.addClassCleanup(cls.server.close)
+
+    def setUp(self):
+        self.connection = self.enterContext(self.server.connect())
+
+    def test_psql_lists_and_describes_tables(self):
+        def psql(text):
+            command = [os.environ["PSQL"], "-XAt", f"postgresql://anna@127.0.0.1:{self.server.port}/keld", "-c", text]
+            return subprocess.run(command, capture_output=True, text=True, check=True, timeout=TIMEOUT_S).stdout
+
+        self.assertEqual([line.split("|")[1] for line in psql(r"\dt").splitlines()], ["Web.Visits", "sales"])
+        self.assertIn("amount|double precision", psql(r"\d sales"))
+        self.assertIn("userId|bigint", psql(r'\d "Web.Visits"'))
+        self.assertEqual(psql("select 1; select name, owner from sales where id = 2"), '1\nn2|{"n":1}\n')
+
+    def test_psycopg_parameters_and_types_in_both_formats(self):
+        query = """select id, amount::decimal(5, 2), at, at::date, tags, id > 2, null, at - %(at)s from sales
+            where id > %(id)s and name <> %(name)s and amount < %(amount)s and at > %(at)s and at > %(text)s
+            and id = any(%(ids)s) and id < %(float)s limit %(limit)s"""
+        values = {
+            "id": 2,
+            "name": "'; --",
+            "amount": decimal.Decimal("4.25"),
+            "at": NEW_YEAR,
+            "text": "2026-01-02",
+            "ids": [3, 4],
+            "float": 3.5,
+            "limit": 5,
+        }
+        at = NEW_YEAR + datetime.timedelta(days=2, hours=12)
+        for binary in [False, True]:
+            for prepare in [False, True, True]:
+                found = self.connection.execute(query, values, binary=binary, prepare=prepare).fetchall()
+                self.assertEqual(found, [(3, decimal.Decimal("3.50"), at, at.date(), ["a"], True, None, at - NEW_YEAR)])
+        self.assertEqual(self.connection.execute("select %s, %s", ["a", 1]).fetchall(), [("a", 1)])
+
+    def test_jdbc(self):
+        url = f"jdbc:postgresql://127.0.0.1:{self.server.port}/keld"
+        command = ["java", "-Duser.timezone=Asia/Tokyo", "-cp", os.environ["JDBC_CLASS_PATH"], "SqlJdbc", url]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
+        columns = "name,text,amount,float8,at,timestamptz,tags,_text,_partition,int8,_value,text,_headers,text"
+        found = [f"{n} {n}.5 2026-01-0{n}T12:00:00Z" for n in range(1, 8)]
+        self.assertEqual(done.stdout.splitlines(), ["sales", columns, *found, "1,2,3,4,5,6,7,8"], done.stderr)
+
+    def test_the_kinds_of_statement_that_grafana_sends(self):
+        def column(query):
+            return [row[0] for row in self.connection.execute(query).fetchall()]
+
+        self.assertEqual(column("select current_setting('server_version_num')::int/100 as version"), [1600])
+        self.assertEqual(column("select extversion from pg_extension where extname = 'timescaledb'"), [])
+        tables = """select quote_ident(table_name) as "table" from information_schema.tables
+            where quote_ident(table_schema) not in ('information_schema', 'pg_catalog') order by 1"""
+        self.assertEqual(column(tables), ['"Web.Visits"', "sales"])
+        self.assertIn(
+            "amount",
+            column("select quote_ident(column_name) from information_schema.columns where table_name = 'sales'"),
+        )
+        series = """select floor(extract(epoch from at)/86400)*86400 as "time", avg(amount) from sales
+            where at between '2026-01-02T00:00:00.5Z' and '2026-01-03T00:00:00Z' group by 1 order by 1"""
+        self.assertEqual(column(series), [NEW_YEAR.timestamp() + 86400])
+
+    def test_errors_and_warnings_reach_the_client(self):
+        notices = []
+        self.connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        with self.assertRaises(psycopg.errors.UndefinedTable):
+            self.connection.execute("select * from missing where 1 = %s", [1])
+        with self.assertRaisesRegex(psycopg.errors.DataException, "partition 0, offset 1"):
+            self.connection.execute('select * from "Web.Visits"')
+        self.connection.execute("set bad_records = 'skip'")
+        self.assertEqual(self.connection.execute('select * from "Web.Visits"').fetchall(), [(1,)])
+        self.assertIn("skipped 1 bad record", notices[0])
+        with self.assertRaises(psycopg.errors.ActiveSqlTransaction), self.connection.transaction():
+            self.connection.execute("create table sales (id int)")
+
+    def test_a_cancel_request_stops_the_query_and_keeps_the_session(self):
+        canceled = threading.Event()
+
+        def cancel_until_done():
+            eventually("the cancellation", lambda: self.connection.cancel_safe() or canceled.is_set())
+
+        canceller = threading.Thread(target=cancel_until_done)
+        canceller.start()
+        with self.assertRaises(psycopg.errors.QueryCanceled):
+            try:
+                self.connection.execute(ENDLESS)
+            finally:
+                canceled.set()
+                canceller.join()
+        self.assertEqual(self.connection.execute("select 1").fetchall(), [(1,)])
+
+    def test_a_closed_connection_stops_the_query(self):
+        server = Server()
+        self.addCleanup(server.close)
+        threads = Path(f"/proc/{server.process.pid}/task")
+
+        def is_busy():
+            states = []
+            for thread in os.listdir(threads):
+                # A thread can end between the listing and the read.
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    states.append((threads / thread / "stat").read_text().rpartition(")")[2].split()[0])
+            return "R" in states
+
+        connection = server.connect()
+        connection.pgconn.send_query(ENDLESS.encode())
+        eventually("the query to run", is_busy)
+        with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
+            duplicate.shutdown(socket.SHUT_WR)
+            duplicate.settimeout(TIMEOUT_S)
+            while duplicate.recv(4096):
+                pass
+        connection.close()
+        eventually("the query to stop", lambda: not is_busy())
+
+    def test_an_oversized_message_is_refused(self):
+        with socket.socket(fileno=os.dup(self.connection.fileno())) as duplicate:
+            duplicate.settimeout(TIMEOUT_S)
+            duplicate.sendall(b"Q" + struct.pack(">I", 1 << 29) + b" " * (1 << 20))
+            self.assertIn(b"limit of 1024 KiB", duplicate.recv(4096))
+        self.connection.close()
+
+    def test_tls(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        subprocess.run([KELD, "cert", "--dir", directory, "--host", "127.0.0.1"], check=True, capture_output=True)
+        server = Server("--tls-certificate", f"{directory}/node.pem", "--tls-key", f"{directory}/node.pem")
+        self.addCleanup(server.close)
+        with server.connect(sslmode="verify-full", sslrootcert=f"{directory}/ca.pem") as connection:
+            self.assertEqual(connection.execute("select count(*) from sales").fetchall(), [(8,)])
+        self.assertIn(
+            b"PEM",
+            run("--serve", "--tls-certificate", f"{directory}/ca.pem", "--tls-key", f"{directory}/ca.pem").stderr,
+        )
+
+    def test_a_cluster_without_authentication_is_not_exposed_by_accident(self):
+        self.assertIn("--allow-anonymous", error("", "--serve", "--listen", "0.0.0.0:0"))
