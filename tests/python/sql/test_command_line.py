@@ -47,6 +47,8 @@ class Output(unittest.TestCase):
         for encoding in ["utf-8", "utf-8-sig", "utf-16"]:
             file.write_bytes("-- a; comment\r\nselect 'żółć;' a;\r\nselect 2 b".encode(encoding))
             self.assertEqual(output("-f", file, "--json"), '{"a":"żółć;"}\n{"b":2}\n', encoding)
+        file.write_bytes(b"-- old line ends\rselect 2 b")
+        self.assertEqual(output("-f", file, "--json"), '{"b":2}\n')
         file.write_bytes("select 'café'".encode("latin-1"))
         self.assertIn(b"UTF-8", run("-f", file).stderr)
 

@@ -9,6 +9,7 @@ mod context;
 pub mod decode;
 pub mod definitions;
 mod error;
+mod expansion;
 pub mod json_rows;
 mod name;
 mod postgres_catalog;

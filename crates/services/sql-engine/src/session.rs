@@ -24,7 +24,7 @@ use crate::statement::{CreateTable, Name, Query};
 use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
-    ErrorKind, Progress, Result, Settings, StatementContext, catalog, postgres_catalog,
+    ErrorKind, Progress, Result, Settings, StatementContext, catalog, expansion, postgres_catalog,
     result_columns, windows,
 };
 
@@ -113,6 +113,7 @@ impl Session {
         query: &Query,
         known: &Tables,
     ) -> Result<Planned> {
+        expansion::check_syntax(&query.syntax)?;
         let mut syntax = query.syntax.clone();
         let (planner, tables) = if query.is_catalog {
             References::of(&mut syntax)?;
@@ -143,6 +144,7 @@ impl Session {
             database.register_schema(SCHEMA, Arc::new(MemorySchemaProvider::new()))?;
         }
         let plan = plan?;
+        expansion::check_plan(&plan)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
         Ok(Planned { plan: result_columns::present(plan, query)?, tables, state })

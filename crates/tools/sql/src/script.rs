@@ -72,6 +72,8 @@ async fn watched<T>(
 impl ScriptRunner<'_> {
     /// Runs the statements of `script` in order, up to the first that fails.
     pub(crate) async fn run(&mut self, script: &str) -> Outcome {
+        // Without a line feed, a comment would swallow the lines after it.
+        let script = if script.contains('\n') { script } else { &script.replace('\r', "\n") };
         let statements = statement::parse(script).map_err(failure)?;
         let results = statements.iter().filter(|it| returns_rows(it)).count();
         let is_parquet = self.arguments.format() == SqlFormat::Parquet;
