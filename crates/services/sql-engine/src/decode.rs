@@ -17,6 +17,7 @@ use crate::types::{Column, UTC};
 
 pub(crate) mod envelope;
 mod json_columns;
+mod object_shape;
 mod registry;
 
 pub use json_columns::JsonColumns;

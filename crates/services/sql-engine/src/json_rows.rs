@@ -1,16 +1,22 @@
 //! Encodes Arrow rows as JSON that [`JsonColumns`](crate::decode::JsonColumns) reads back exactly.
 
 use std::collections::HashSet;
+use std::fmt::Write as _;
 use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::{Array, AsArray as _, RecordBatch};
-use datafusion::arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type, Schema};
+use datafusion::arrow::datatypes::{
+    DataType, FieldRef, Float32Type, Float64Type, Schema, TimeUnit, TimestampMicrosecondType,
+};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{
     Encoder, EncoderFactory, EncoderOptions, NullableEncoder, make_encoder,
 };
 
+use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
+
 use crate::Result;
+use crate::types::UTC;
 
 static OPTIONS: LazyLock<EncoderOptions> = LazyLock::new(|| {
     EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(Lossless))
@@ -96,6 +102,10 @@ impl EncoderFactory for Lossless {
                 let values = array.as_primitive::<Float32Type>();
                 Box::new(EncodeWith(|row, out: &mut Vec<u8>| float(values.value(row).into(), out)))
             }
+            DataType::Timestamp(TimeUnit::Microsecond, Some(zone)) if **zone == *UTC => {
+                let mut formatter = RecentTimes::new(array)?;
+                Box::new(EncodeWith(move |row, out: &mut Vec<u8>| formatter.write(row, out)))
+            }
             DataType::Binary => {
                 let values = array.as_binary::<i32>();
                 Box::new(EncodeWith(|row, out: &mut Vec<u8>| {
@@ -107,6 +117,39 @@ impl EncoderFactory for Lossless {
             _ => return Ok(None),
         };
         Ok(Some(NullableEncoder::new(encoder, array.nulls().cloned())))
+    }
+}
+
+/// Formats timestamps, and reuses the text of recent ones. Window bounds repeat for many rows.
+struct RecentTimes<'a> {
+    values: &'a [i64],
+    formatter: ArrayFormatter<'a>,
+    /// Indexed by a hash of the value.
+    recent: [(i64, String); 32],
+}
+
+impl<'a> RecentTimes<'a> {
+    fn new(array: &'a dyn Array) -> Result<Self, ArrowError> {
+        let formatter =
+            ArrayFormatter::try_new(array, &FormatOptions::new().with_display_error(true))?;
+        Ok(Self {
+            values: array.as_primitive::<TimestampMicrosecondType>().values(),
+            formatter,
+            recent: Default::default(),
+        })
+    }
+
+    fn write(&mut self, row: usize, out: &mut Vec<u8>) {
+        let value = self.values[row];
+        let (known, text) = &mut self.recent
+            [(value.cast_unsigned().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 59) as usize];
+        if *known != value || text.is_empty() {
+            *known = value;
+            text.clear();
+            write!(text, "\"{}\"", self.formatter.value(row))
+                .expect("errors are displayed as text");
+        }
+        out.extend_from_slice(text.as_bytes());
     }
 }
 

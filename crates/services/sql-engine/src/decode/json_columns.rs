@@ -15,6 +15,7 @@ use datafusion::arrow::datatypes::Field;
 use datafusion::arrow::error::ArrowError;
 use jiter::{Jiter, JiterError, NumberInt, Peek};
 
+use super::object_shape::{ObjectShape, simple_length};
 use crate::types::scalars;
 use crate::types::{Column, ColumnType, UTC};
 
@@ -29,6 +30,7 @@ pub struct JsonColumns {
     columns: Vec<ColumnBuilder>,
     positions: HashMap<String, usize>,
     rows: usize,
+    shape: ObjectShape,
     /// The first names of skipped fields, if the caller wants to know them.
     unknown: Option<BTreeSet<String>>,
 }
@@ -77,17 +79,28 @@ impl JsonColumns {
             columns: columns.iter().map(builder).collect(),
             positions: columns.iter().map(|it| it.name.clone()).zip(0..).collect(),
             rows: 0,
+            shape: ObjectShape::default(),
             unknown: top_level.then(BTreeSet::new),
         }
     }
 
     /// Appends the object `json` as a row. After an error the columns are unchanged.
     pub fn push(&mut self, json: &[u8]) -> Result<(), String> {
-        let (mut parser, rows) = (Jiter::new(json).with_allow_inf_nan(), self.rows);
+        let rows = self.rows;
+        if self.push_known_shape(json).is_some() {
+            return Ok(());
+        }
+        self.truncate(rows);
+        let mut parser = Jiter::new(json).with_allow_inf_nan();
         if parser.peek().ok() != Some(Peek::Object) {
             return Err(format!("the value is not a JSON object: {}", excerpt(json)));
         }
-        let decoded = self.object(&mut parser).and_then(|()| Ok(parser.finish()?));
+        let learned = self.shape.reset().then_some(json);
+        let decoded = self
+            .object(&mut parser, learned)
+            .and_then(|end| parser.finish().map(|()| end).map_err(Into::into));
+        let decoded = decoded
+            .map(|end| learned.into_iter().for_each(|json| self.shape.complete(&json[end..])));
         decoded.map_err(|error| {
             self.truncate(rows);
             match error {
@@ -124,37 +137,66 @@ impl JsonColumns {
         self.unknown.iter().flatten().cloned().chain(nested).take(UNKNOWN_FIELDS_MAX).collect()
     }
 
-    fn object(&mut self, parser: &mut Jiter<'_>) -> Result<(), DecodeError> {
-        let mut key = parser.known_object()?;
+    /// Returns `None` if the object has another shape or any fault, which the full parser then finds.
+    fn push_known_shape(&mut self, json: &[u8]) -> Option<()> {
+        let Self { shape, columns, rows, .. } = self;
+        shape.walk(json, |rest, position| {
+            if position.is_none()
+                && let Some(length) = simple_length(rest)
+            {
+                return Some(length);
+            }
+            let mut parser = Jiter::new(rest).with_allow_inf_nan();
+            let peek = parser.peek().ok()?;
+            match position {
+                Some(position) => columns[position].set(*rows, &mut parser, peek).ok()?,
+                None => parser.known_skip(peek).ok()?,
+            }
+            Some(parser.current_index())
+        })?;
+        self.end_row();
+        Some(())
+    }
+
+    /// Appends an object, and returns the end of its last value. If `learned` is the parser's text,
+    /// it also adds the values to the shape.
+    fn object(
+        &mut self,
+        parser: &mut Jiter<'_>,
+        learned: Option<&[u8]>,
+    ) -> Result<usize, DecodeError> {
+        let (mut key, mut end) = (parser.known_object()?, 0);
         while let Some(name) = key {
             let position = if self.columns.len() <= LINEAR_SEARCH_MAX {
                 self.columns.iter().position(|column| column.name == name)
             } else {
                 self.positions.get(name).copied()
             };
-            if let Some(position) = position {
-                let column = &mut self.columns[position];
-                // The last of repeated keys wins.
-                if column.is_valid.len() > self.rows {
-                    column.truncate(self.rows);
-                }
-                let peek = parser.peek()?;
-                column.push(parser, peek).map_err(|error| error.within(&column.name))?;
-            } else {
-                if let Some(unknown) = &mut self.unknown
-                    && unknown.len() < UNKNOWN_FIELDS_MAX
-                {
-                    unknown.insert(name.chars().take(QUOTED_CHARS_MAX).collect());
-                }
-                parser.next_skip()?;
+            if let (None, Some(unknown)) = (position, &mut self.unknown)
+                && unknown.len() < UNKNOWN_FIELDS_MAX
+            {
+                unknown.insert(name.chars().take(QUOTED_CHARS_MAX).collect());
             }
+            let peek = parser.peek()?;
+            if let Some(json) = learned {
+                self.shape.add_value(&json[end..parser.current_index()], position);
+            }
+            match position {
+                Some(position) => self.columns[position].set(self.rows, parser, peek)?,
+                None => parser.known_skip(peek)?,
+            }
+            end = parser.current_index();
             key = parser.next_key()?;
         }
+        self.end_row();
+        Ok(end)
+    }
+
+    fn end_row(&mut self) {
         let rows = self.rows;
         let missing = self.columns.iter_mut().filter(|column| column.is_valid.len() == rows);
         missing.for_each(ColumnBuilder::push_null);
         self.rows += 1;
-        Ok(())
     }
 
     fn truncate(&mut self, rows: usize) {
@@ -192,6 +234,14 @@ impl ColumnBuilder {
             is_valid: Vec::new(),
             values,
         }
+    }
+
+    /// Sets the value of the last row. The last of repeated keys wins.
+    fn set(&mut self, row: usize, parser: &mut Jiter<'_>, peek: Peek) -> Result<(), DecodeError> {
+        if self.is_valid.len() > row {
+            self.truncate(row);
+        }
+        self.push(parser, peek).map_err(|error| error.within(&self.name))
     }
 
     fn push(&mut self, parser: &mut Jiter<'_>, peek: Peek) -> Result<(), DecodeError> {
@@ -259,7 +309,9 @@ impl ColumnBuilder {
                 }
                 i32::try_from(items.is_valid.len()).ok().map(|end| offsets.push(end))
             }
-            (Values::Struct(fields), _) if peek == Peek::Object => Some(fields.object(parser)?),
+            (Values::Struct(fields), _) if peek == Peek::Object => {
+                fields.object(parser, None).map(|_| Some(()))?
+            }
             _ => None,
         })
     }
@@ -388,6 +440,25 @@ mod tests {
     use datafusion::arrow::util::display::array_value_to_string;
 
     use super::*;
+
+    #[test]
+    fn a_known_shape_does_not_change_the_result_of_any_damaged_object() {
+        let valid = br#"{"s": "a long string", "n": -10.5, "skipped": -0.25, "t": "a long string", "u": [1]}"#;
+        let selected = [Column::new("s", ColumnType::Text), Column::new("n", ColumnType::Double)];
+        for (index, byte) in
+            (0..valid.len()).flat_map(|it| b"\"\\\n0-.e ,}\xc3".map(|byte| (it, byte)))
+        {
+            let mut damaged = *valid;
+            damaged[index] = byte;
+            let (mut fresh, mut trained) =
+                (JsonColumns::new(&selected), JsonColumns::new(&selected));
+            trained.push(valid).unwrap();
+            trained.finish().unwrap();
+            let results =
+                [&mut fresh, &mut trained].map(|it| (it.push(&damaged), it.finish().unwrap()));
+            assert_eq!(results[0], results[1], "{}", damaged.escape_ascii());
+        }
+    }
 
     #[test]
     fn a_bad_row_leaves_no_trace_in_nested_columns() {

@@ -31,14 +31,35 @@ pub(crate) fn integer(text: &str) -> Option<i64> {
 
 /// The unscaled value of a decimal. Extra fraction digits are rounded, as in PostgreSQL.
 pub(crate) fn decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
+    let fits = |unscaled: &i128| unscaled.unsigned_abs() < 10_u128.pow(precision.into());
+    short_decimal(text, scale).or_else(|| rounded_decimal(text, scale)).filter(fits)
+}
+
+/// A number that needs no rounding and has up to 18 digits, without arithmetic on 128 bits.
+fn short_decimal(text: &str, scale: i8) -> Option<i128> {
+    let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
+    let (mut value, mut fraction) = (0_i64, None);
+    for (index, byte) in digits.iter().enumerate() {
+        match byte {
+            b'0'..=b'9' if index < 18 => value = value * 10 + i64::from(byte - b'0'),
+            b'.' if index > 0 && fraction.is_none() => fraction = Some(digits.len() - index - 1),
+            _ => return None,
+        }
+    }
+    let missing = usize::from(scale.unsigned_abs()).checked_sub(fraction.unwrap_or(0))?;
+    let value =
+        value.checked_mul(10_i64.checked_pow(missing as u32)?).filter(|_| !digits.is_empty())?;
+    Some(if digits.len() < text.len() { -value } else { value }.into())
+}
+
+fn rounded_decimal(text: &str, scale: i8) -> Option<i128> {
     // Arrow's parser counts digits and exponents in small integers.
     if text.len() > 100 || text.split_once(['e', 'E']).is_some_and(|(_, power)| power.len() > 3) {
         return None;
     }
     let parse = |scale| parse_decimal::<Decimal128Type>(text, PRECISION_MAX, scale).ok();
     let rounded = parse(scale + 1).map(|finer| (finer + 5 * finer.signum()) / 10);
-    let unscaled = rounded.or_else(|| parse(scale))?;
-    (unscaled.unsigned_abs() < 10_u128.pow(precision.into())).then_some(unscaled)
+    rounded.or_else(|| parse(scale))
 }
 
 #[cfg(test)]
@@ -51,6 +72,10 @@ mod tests {
         assert_eq!(
             ["1.005", "-1.004", "1.5e1", "999.995", "1e999", "x", ""].map(|it| decimal(it, 5, 2)),
             [Some(101), Some(-100), Some(1500), None, None, None, None]
+        );
+        assert_eq!(
+            ["-1.5", "7", "1.2.3", "-"].map(|it| decimal(it, 5, 2)),
+            [Some(-150), Some(700), None, None]
         );
         let widest = "9".repeat(38);
         assert_eq!(decimal(&widest, 38, 0), widest.parse().ok());

@@ -1,11 +1,11 @@
 //! Grouped aggregation. Each batch is aggregated before it is repartitioned by group.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::arrow::array::AsArray as _;
 use datafusion::arrow::datatypes::TimestampMicrosecondType;
+use datafusion::common::HashMap;
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::Result;
 use keld_streams::{BatchOutput, Context, Json, ProcessError, Processor, Record};

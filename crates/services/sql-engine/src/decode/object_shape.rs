@@ -1,0 +1,98 @@
+//! Speeds up the decoding of JSON objects that have the same keys as an earlier one.
+//!
+//! Parsing keys takes almost half the time of a scan. With a known shape, the text between two
+//! values is only compared.
+
+/// The most objects that are decoded without a shape after a series of misses.
+const PAUSE_MAX: u32 = 256;
+
+/// The text of an object around its values.
+#[derive(Debug, Default)]
+pub(super) struct ObjectShape {
+    text: Vec<u8>,
+    /// For each value: the end in `text` of the part before it, and its column if it is selected.
+    values: Vec<(usize, Option<usize>)>,
+    is_complete: bool,
+    misses: u32,
+    pause: u32,
+}
+
+impl ObjectShape {
+    /// Walks `json` if it has this shape. `value` gets the rest of the text at each value, with the
+    /// value's column, and returns the value's length. `None` from either means a miss.
+    pub(super) fn walk(
+        &mut self,
+        json: &[u8],
+        mut value: impl FnMut(&[u8], Option<usize>) -> Option<usize>,
+    ) -> Option<()> {
+        if !std::mem::take(&mut self.is_complete) {
+            return None;
+        }
+        // Only a success undoes this.
+        self.misses = self.misses.saturating_add(1);
+        self.pause = PAUSE_MAX.min(self.misses - 1);
+        let (mut rest, mut start) = (json, 0);
+        for &(end, column) in &self.values {
+            rest = rest.strip_prefix(&self.text[start..end])?;
+            (rest, start) = (&rest[value(rest, column)?..], end);
+        }
+        (rest == &self.text[start..]).then(|| (self.is_complete, self.misses) = (true, 0))
+    }
+
+    /// Forgets the shape. Returns whether the next object should be learned.
+    pub(super) fn reset(&mut self) -> bool {
+        self.text.clear();
+        self.values.clear();
+        self.pause = self.pause.saturating_sub(1);
+        self.pause == 0
+    }
+
+    /// Adds a value, which follows the text `before`.
+    pub(super) fn add_value(&mut self, before: &[u8], column: Option<usize>) {
+        self.text.extend_from_slice(before);
+        self.values.push((self.text.len(), column));
+    }
+
+    /// Adds the text after the last value.
+    pub(super) fn complete(&mut self, end: &[u8]) {
+        self.text.extend_from_slice(end);
+        self.is_complete = true;
+    }
+}
+
+/// The length of the integer, decimal fraction or string without escapes at the start of `json`.
+/// What follows a number is checked by the shape.
+pub(super) fn simple_length(json: &[u8]) -> Option<usize> {
+    let digits = |from: usize| {
+        json.get(from..).unwrap_or_default().iter().take_while(|it| it.is_ascii_digit()).count()
+    };
+    if *json.first()? == b'"' {
+        let end = 1 + string_end(&json[1..])?;
+        return (json[end] == b'"').then_some(end + 1);
+    }
+    let start = usize::from(json[0] == b'-');
+    let mut end =
+        start + Some(digits(start)).filter(|it| *it == 1 || (*it > 1 && json[start] != b'0'))?;
+    if json.get(end) == Some(&b'.') {
+        end += 1 + Some(digits(end + 1)).filter(|it| *it > 0)?;
+    }
+    (!matches!(json.get(end), Some(b'e' | b'E'))).then_some(end)
+}
+
+/// The position of the first quote, backslash or control character. It tests eight bytes at a time.
+fn string_end(text: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::MAX / 255;
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & (ONES * 0x80);
+    let (words, rest) = text.as_chunks::<8>();
+    for (index, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+        let found = equal(b'"') | equal(b'\\') | below(word, 0x20);
+        if found != 0 {
+            return Some(index * 8 + found.trailing_zeros() as usize / 8);
+        }
+    }
+    rest.iter()
+        .position(|byte| matches!(byte, b'"' | b'\\' | ..0x20))
+        .map(|it| words.len() * 8 + it)
+}
