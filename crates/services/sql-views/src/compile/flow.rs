@@ -14,7 +14,7 @@ use crate::operators::source::{self, TopicSource};
 use crate::operators::stateless::{self, Step};
 
 /// The most records that expressions evaluate at a time.
-pub(super) const BATCH_RECORDS: usize = 8192;
+pub(super) const BATCH_RECORDS: usize = 4096;
 
 pub(super) type TopicStream<'t> = Stream<'t, Option<Bytes>, Option<Bytes>>;
 
