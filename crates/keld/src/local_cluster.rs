@@ -141,8 +141,7 @@ impl LocalCluster {
             Ok(true) => {
                 self.print_ready(&processes, env.clock.monotonic() - began);
                 let bootstrap = self.bootstrap();
-                let _sql =
-                    sql_port.and_then(|it| sql_server::start(&bootstrap, it));
+                let _sql = sql_port.and_then(|it| sql_server::start(&bootstrap, it));
                 tokio::select! {
                     () = stop.received() => {}
                     () = watch(env, &mut processes) => {}
