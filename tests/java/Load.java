@@ -75,7 +75,10 @@ final class Load extends Thread {
                 synchronized (this) {
                     pending--;
                     if (error != null) {
-                        fail(error.getClass().getSimpleName());
+                        // The first failure shows when and where a stall began.
+                        String first = " first at partition " + partition + ", sequence " + sequence + ", "
+                                + java.time.Instant.now() + ": " + error.getMessage();
+                        fail(error.getClass().getSimpleName() + (failed.isEmpty() ? first : ""));
                     } else {
                         acknowledged.add(new long[] {partition, sequence, metadata.offset(), System.currentTimeMillis()});
                         counts.merge(place, 1L, Long::sum);
