@@ -75,7 +75,8 @@ impl Definition {
     }
 }
 
-pub(crate) async fn read(context: &StatementContext) -> Result<Definitions> {
+/// Reads the current definitions.
+pub async fn read(context: &StatementContext) -> Result<Definitions> {
     read_table(context, TOPIC).await
 }
 

@@ -100,7 +100,7 @@ impl Runner {
             timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
             return Ok(());
         };
-        self.apply(definitions::read_table(context, definitions::TOPIC).await?, running).await;
+        self.apply(definitions::read(context).await?, running).await;
         // Nothing else uses these connections, so a waiting Fetch request blocks nothing.
         let (log, end) =
             (SharedLog::sharing(context.client(), range.partition, 1), Offset::new(range.end));

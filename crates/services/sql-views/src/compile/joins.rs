@@ -167,9 +167,9 @@ impl<'t> Compiler<'t, '_> {
             }
             _ => return Ok(None),
         };
-        let mut found = self.lookup_source(input)?;
-        found.iter_mut().zip([step]).for_each(|((_, steps), step)| steps.push(Arc::new(step)));
-        Ok(found)
+        let Some((source, mut steps)) = self.lookup_source(input)? else { return Ok(None) };
+        steps.push(Arc::new(step));
+        Ok(Some((source, steps)))
     }
 }
 
