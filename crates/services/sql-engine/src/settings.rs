@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::{ErrorKind, Result};
 
-/// The PostgreSQL version that clients are told, from which they choose their catalog queries.
+/// The PostgreSQL version that the server reports. Clients choose their catalog queries by it.
 pub const SERVER_VERSION: &str = "16.0";
 
 /// PostgreSQL settings that drivers read or set, with the only values that Keld implements. `SET`

@@ -27,8 +27,8 @@ mod portal;
 mod socket;
 mod startup;
 
-/// The most sessions. As many connections again may be starting, so that they can be told why they
-/// are refused, and so that cancel requests get through.
+/// The maximum number of sessions. The server accepts twice as many connections, so that excess
+/// clients get an error message and cancel requests still arrive.
 const SESSIONS_MAX: usize = 200;
 
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);

@@ -61,7 +61,7 @@ impl ObjectShape {
 }
 
 /// The length of the integer, decimal fraction or string without escapes at the start of `json`.
-/// What follows a number is checked by the shape.
+/// [`ObjectShape::walk`] checks the text after a number.
 pub(super) fn simple_length(json: &[u8]) -> Option<usize> {
     let digits = |from: usize| {
         json.get(from..).unwrap_or_default().iter().take_while(|it| it.is_ascii_digit()).count()

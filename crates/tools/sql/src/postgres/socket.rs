@@ -31,7 +31,7 @@ pub(super) struct Socket {
 
 /// Why a message was not processed.
 pub(super) enum Failed {
-    /// The client is told, and the session continues.
+    /// The server sends this error, and the session continues.
     Statement(Box<ErrorInfo>),
     Connection(io::Error),
 }

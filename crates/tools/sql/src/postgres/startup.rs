@@ -79,7 +79,7 @@ pub(super) async fn serve(server: &Server, stream: TcpStream) -> io::Result<()> 
     Connection::new(socket, executor).run(&cancel, &watcher).await
 }
 
-/// Returns `None` after a cancel request, and after the client has been told why it is refused.
+/// Returns `None` after a cancel request, and after sending a fatal error.
 async fn start(
     server: &Server,
     stream: TcpStream,
