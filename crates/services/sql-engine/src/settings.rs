@@ -49,11 +49,12 @@ impl Settings {
         self.timeout.into_iter().chain(self.timeout_max).min()
     }
 
-    /// Applies `SET name = value`. `None` restores the default.
+    /// Applies `SET name = value`. `None` restores the default, also of `all`.
     pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
         let lowercase = value.map(str::to_lowercase);
         let expected = |what: &str| ErrorKind::Invalid.error(format!("{name} must be {what}"));
         match (name, lowercase.as_deref()) {
+            ("all", None) => *self = Self { timeout_max: self.timeout_max, ..Self::default() },
             ("bad_records", None | Some("fail")) => self.skip_bad_records = false,
             ("bad_records", Some("skip")) => self.skip_bad_records = true,
             ("bad_records", _) => return Err(expected("'fail' or 'skip'")),

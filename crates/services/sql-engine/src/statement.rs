@@ -49,6 +49,13 @@ pub enum Statement {
     Set(String, Option<String>),
     /// `BEGIN`, `COMMIT` or `ROLLBACK`, which drivers send by themselves.
     Transaction(TransactionCommand),
+    /// `SAVEPOINT`, `RELEASE` or `UNLISTEN`, with its command tag, or `ROLLBACK TO`. A transaction
+    /// block changes nothing, so there is nothing to do.
+    NoEffect(&'static str),
+    /// `CLOSE ALL`.
+    CloseAll,
+    /// `DISCARD ALL`, with which a connection pool resets a session.
+    DiscardAll,
     /// `DEALLOCATE` of a prepared statement, or of all if the name is `None`.
     Deallocate(Option<String>),
     /// `CREATE TABLE`.
@@ -178,7 +185,7 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
             Statement::Describe { name, is_latest }
         }
         "show" | "set" | "reset" | "begin" | "start" | "commit" | "end" | "rollback"
-        | "deallocate" => {
+        | "deallocate" | "savepoint" | "release" | "unlisten" | "close" | "discard" => {
             return session_command(source);
         }
         _ => return Err(unsupported(source)),
@@ -232,6 +239,14 @@ fn session_command(source: &Source<'_>) -> Result<Statement> {
         ["rollback"] | ["rollback", "work" | "transaction"] => {
             Statement::Transaction(TransactionCommand::Rollback)
         }
+        ["savepoint", _] => Statement::NoEffect("SAVEPOINT"),
+        ["release", _] | ["release", "savepoint", _] => Statement::NoEffect("RELEASE"),
+        ["rollback", "to", _] | ["rollback", "to", "savepoint", _] => {
+            Statement::NoEffect("ROLLBACK")
+        }
+        ["unlisten", _] => Statement::NoEffect("UNLISTEN"),
+        ["close", "all"] => Statement::CloseAll,
+        ["discard", "all"] => Statement::DiscardAll,
         ["deallocate", name] | ["deallocate", "prepare", name] => {
             Statement::Deallocate(Some(name.to_owned()).filter(|_| name != "all"))
         }

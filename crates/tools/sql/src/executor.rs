@@ -77,6 +77,11 @@ impl Executor {
             Statement::Transaction(TransactionCommand::Begin) => done("begin"),
             Statement::Transaction(TransactionCommand::Commit) => done("commit"),
             Statement::Transaction(TransactionCommand::Rollback) => done("rollback"),
+            Statement::NoEffect(tag) => done(tag),
+            Statement::CloseAll => done("close cursor all"),
+            Statement::DiscardAll => {
+                session.settings.set("all", None).map(|()| done("discard all"))?
+            }
             Statement::Deallocate(name) => {
                 done(if name.is_some() { "deallocate" } else { "deallocate all" })
             }

@@ -237,6 +237,11 @@ impl Connection {
             }
             Statement::Deallocate(Some(name)) => drop(self.prepared.remove(name)),
             Statement::Deallocate(None) => self.prepared.clear(),
+            Statement::CloseAll => self.portals.clear(),
+            Statement::DiscardAll => {
+                self.portals.clear();
+                self.prepared.clear();
+            }
             _ if self.is_in_transaction && writes(statement) => {
                 return Err(Failed::new(
                     "25001",
