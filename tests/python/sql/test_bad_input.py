@@ -70,6 +70,8 @@ class Statements(unittest.TestCase):
             ("select " + "case when true then " * 5000 + "1" + " end" * 5000, "32 levels"),
             ("select " + "abs(" * 31 + "version()" + ")" * 31, "10 levels"),
             ("select " + "coalesce(" * 30 + "n" + ", 1)" * 30 + " from t", "8 levels"),
+            ("select " + "(" * 30 + "true" + " = all(array[true]))" * 30, "8 levels"),
+            ("select 1 from t where " + "n not in (select n from t where n = 1 or " * 30 + "true" + ")" * 30, "deeply"),
             ("select " + "(select " * 30 + "1" + ")" * 30, "8 levels"),
             ("select n from " + "(select n + n as n from " * 30 + "t" + ")" * 30 + " where n > 1", "50000 operations"),
             ("select " + "+".join("1" * 50_000), "1000 operators"),
@@ -95,8 +97,20 @@ class Statements(unittest.TestCase):
             error("select array_agg(value) from generate_series(1, 1000000000)", "--memory-limit", "16"),
         )
 
+    def test_a_function_cannot_exceed_the_memory_limit(self):
+        for value in [
+            "unnest(generate_series(n, 10000000000))",
+            "range(timestamp '2000-01-01', timestamp '2026-01-01', interval '1 millisecond')",
+            "repeat('ab', 1000000000)",
+            "lpad('', n * 2000000000)",
+            "array_repeat(n, 1000000000)",
+        ]:
+            self.assertIn("memory limit of 1024 MiB", error(f"select {value} from t"), value)
+        self.assertEqual(rows("select range(5, n, -2), repeat('a', null) from t"), [([5, 3], None)])
+
     def test_a_console_query_cannot_exceed_its_memory_with_an_expression(self):
-        query = "select max(ascii(reverse(repeat(value::text, 50000)))) from generate_series(1, 8000)"
+        large = "replace(repeat(value::text, 200), '1', repeat('x', 2000))"
+        query = f"select max(ascii(reverse({large}))) from generate_series(1, 8000)"
         done = run("--events", "--memory-limit", "16", env=os.environ | {"KELD_SQL_STATEMENT": query})
         self.assertIn(b"needs more than 288 MiB", done.stdout)
 

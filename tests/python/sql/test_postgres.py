@@ -1,8 +1,9 @@
-"""psql, psycopg and JDBC."""
+"""psql, psycopg, JDBC and pgx."""
 
 import contextlib
 import datetime
 import decimal
+import json
 import os
 import socket
 import struct
@@ -13,6 +14,7 @@ import unittest
 from pathlib import Path
 
 import psycopg
+from psycopg.types import TypeInfo
 from support import KELD, TIMEOUT_S, Server, create, error, eventually, run
 
 NEW_YEAR = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
@@ -76,22 +78,52 @@ class Postgres(unittest.TestCase):
         found = [f"{n} {n}.5 2026-01-0{n}T12:00:00Z" for n in range(1, 8)]
         self.assertEqual(done.stdout.splitlines(), ["sales", columns, *found, "1,2,3,4,5,6,7,8"], done.stderr)
 
-    def test_the_kinds_of_statement_that_grafana_sends(self):
-        def column(query):
-            return [row[0] for row in self.connection.execute(query).fetchall()]
+    def test_grafanas_driver_and_kinds_of_statement(self):
+        in_path = """quote_ident(table_schema) in (select trim(path[n]) from generate_series(1, 9) n,
+            string_to_array(current_setting('search_path'), ',') path)"""
+        columns = f"select quote_ident(column_name), data_type from information_schema.columns where {in_path}"
+        expected = {
+            "select current_setting('server_version_num')::int/100 as version": [[1600]],
+            "select extversion from pg_extension where extname = 'timescaledb'": [],
+            f"select quote_ident(table_name) from information_schema.tables where {in_path} order by 1": [
+                ['"Web.Visits"'],
+                ["sales"],
+            ],
+            f"""{columns} and quote_ident(table_name) = '"Web.Visits"' and ordinal_position = 1""": [
+                ['"userId"', "bigint"]
+            ],
+            f"{columns} and table_name = 'sales' and ordinal_position between 3 and 6 order by ordinal_position": [
+                ["amount", "double precision"],
+                ["at", "timestamp with time zone"],
+                ["tags", "ARRAY"],
+                ["owner", "text"],
+            ],
+            """select floor(extract(epoch from at)/86400)*86400 as "time", avg(amount), count(*) from sales
+                where at between '2026-01-02T00:00:00.5Z' and '2026-01-03T00:00:00Z' group by 1 order by 1""": [
+                [NEW_YEAR.timestamp() + 86400, 2.5, 1]
+            ],
+            "select at, name, amount::decimal(3, 1) from sales where id in ('1')": [["2026-01-01T12:00:00Z", "n1", 1.5]],
+        }
+        command = [os.environ["PGX"], f"postgresql://anna@127.0.0.1:{self.server.port}/keld", *expected]
+        done = subprocess.run(command, capture_output=True, env={"TZ": "UTC"}, check=False, timeout=TIMEOUT_S)
+        found = [json.loads(line) for line in done.stdout.splitlines()]
+        self.assertEqual(found, [result for result in expected.values() for _ in range(2)], done.stderr)
 
-        self.assertEqual(column("select current_setting('server_version_num')::int/100 as version"), [1600])
-        self.assertEqual(column("select extversion from pg_extension where extname = 'timescaledb'"), [])
-        tables = """select quote_ident(table_name) as "table" from information_schema.tables
-            where quote_ident(table_schema) not in ('information_schema', 'pg_catalog') order by 1"""
-        self.assertEqual(column(tables), ['"Web.Visits"', "sales"])
-        self.assertIn(
-            "amount",
-            column("select quote_ident(column_name) from information_schema.columns where table_name = 'sales'"),
-        )
-        series = """select floor(extract(epoch from at)/86400)*86400 as "time", avg(amount) from sales
-            where at between '2026-01-02T00:00:00.5Z' and '2026-01-03T00:00:00Z' group by 1 order by 1"""
-        self.assertEqual(column(series), [NEW_YEAR.timestamp() + 86400])
+    def test_psycopg_looks_up_types_in_a_nested_transaction(self):
+        # SQLAlchemy does this when it connects.
+        with self.connection.transaction():
+            self.assertIsNone(TypeInfo.fetch(self.connection, "hstore"))
+            self.assertEqual(TypeInfo.fetch(self.connection, "int8").oid, 20)
+            with self.connection.transaction(force_rollback=True):
+                self.assertEqual(self.connection.execute("select id from sales where id = 1").fetchall(), [(1,)])
+            self.assertEqual(self.connection.info.transaction_status, psycopg.pq.TransactionStatus.INTRANS)
+
+    def test_a_pool_resets_a_session(self):
+        for reset in ["discard all", "select pg_advisory_unlock_all(); close all; unlisten *; reset all"]:
+            self.connection.execute("set bad_records = 'skip'; set statement_timeout = '100s'")
+            self.connection.execute(reset)
+            found = [self.connection.execute(f"show {it}").fetchone() for it in ["bad_records", "statement_timeout"]]
+            self.assertEqual(found, [("fail",), ("3600000",)])
 
     def test_errors_and_warnings_reach_the_client(self):
         notices = []

@@ -48,6 +48,27 @@ class Streams(unittest.TestCase):
         dead_letters = next(it for it in topics() if it.startswith("_keld-sql-big-") and it.endswith("dead-letters"))
         self.assertEqual([record.key() for record in consume(dead_letters, 2)], [b"c", None])
 
+    def test_a_stream_unnests_in_its_from_clause(self):
+        create("carts", [{"id": 1, "items": [{"n": 2}, {"n": 3}]}, {"id": 2, "items": [{"n": 2**62}]}])
+        output("create stream cart_items as select id, i.n * 2 as n from carts, unnest(items) i; wait for cart_items")
+        self.assertEqual(rows("select * from cart_items"), [(1, 4), (1, 6)])
+        eventually("the overflow to be counted", lambda: status("cart_items")["bad_records"] == 1)
+
+    def test_a_view_keeps_the_semantics_that_it_was_created_with(self):
+        create("prices")
+        send("prices", {"price": 2.7}, "item")
+        flush()
+        query = "select sum(price::int) as n from latest(prices)"
+        server.kill()
+        output(f"create materialized view rounded as {query}; create materialized view truncated as {query}")
+        stored = json.loads(rows("select _value from latest(_keld_sql) where _key = 'truncated'")[0][0])
+        stored["view"]["layout"] = stored["view"]["layout"].replace("v2;", "v1;")
+        send("_keld_sql", stored, "truncated")
+        flush()
+        server.start()
+        self.assertEqual(rows("wait for rounded; select * from rounded"), [(3,)])
+        self.assertEqual(rows("wait for truncated; select * from truncated"), [(2,)])
+
     def test_a_lookup_join_sees_the_rows_of_its_time(self):
         create("clicks", [{"user": "u1"}, {"user": "u2"}, {"user": None}], partitions=2)
         create("users")

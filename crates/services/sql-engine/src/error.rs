@@ -8,6 +8,9 @@ use keld_client::{ClientError, ErrorCode};
 /// DataFusion's messages can quote a whole statement or list every column.
 const MESSAGE_CHARS_MAX: usize = 2000;
 
+/// How DataFusion reports a subquery that it could not turn into a join, before a dump of its plan.
+const UNPLANNED_SUBQUERY: &str = "Physical plan does not support logical expression";
+
 /// A result whose error is a [`SqlError`].
 pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 
@@ -140,7 +143,15 @@ impl From<DataFusionError> for SqlError {
                 "DESCRIBE lists a table's columns. If the sample missed a field, declare it with \
                  CREATE TABLE, or read it as _value->>'name'",
             ),
-            DataFusionError::Plan(_) => ErrorKind::Invalid.error(message),
+            // The text before the phrase calls a wrong argument a bug in DataFusion.
+            DataFusionError::Plan(_) => ErrorKind::Invalid
+                .error(&message[message.find("No function matches").unwrap_or(0)..]),
+            DataFusionError::NotImplemented(text) if text.starts_with(UNPLANNED_SUBQUERY) => {
+                ErrorKind::Unsupported.error("this kind of subquery is not supported").with_hint(
+                    "use IN and EXISTS only in WHERE, correlate only with = and without LIMIT, or \
+                     write a join",
+                )
+            }
             DataFusionError::NotImplemented(_) => ErrorKind::Unsupported.error(message),
             DataFusionError::ResourcesExhausted(_) => ErrorKind::Limit
                 .error("the running queries need more memory than the limit")

@@ -31,7 +31,7 @@ pub(crate) fn check_syntax(statement: &Statement) -> Result<()> {
     }
     Err(ErrorKind::Limit
         .error(format!(
-            "coalesce, BETWEEN, IN, CASE conditions and scalar subqueries are nested more than \
+            "coalesce, BETWEEN, IN, ANY, ALL, CASE conditions and scalar subqueries are nested more than \
              {COPIED_LEVELS_MAX} levels deep"
         ))
         .with_hint("pass several arguments to one coalesce, or name parts of the query with WITH"))
@@ -43,7 +43,13 @@ impl Visitor for CopiedOperands {
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         let mut mark = |operand: &Expr| self.operands.extend([std::ptr::from_ref(operand)]);
         match expr {
-            Expr::Between { expr, .. } | Expr::InList { expr, .. } => mark(expr),
+            Expr::Between { expr, .. }
+            | Expr::InList { expr, .. }
+            | Expr::InSubquery { expr, .. } => mark(expr),
+            // These copy their operands up to five times, so the comparison also counts as a level.
+            Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => {
+                [expr, left, right].into_iter().for_each(mark);
+            }
             Expr::Subquery(_) => mark(expr),
             Expr::Case { operand, conditions, .. } => {
                 operand

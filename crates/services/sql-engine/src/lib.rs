@@ -17,8 +17,10 @@ mod provider;
 mod result_columns;
 mod rewrite;
 mod scan;
+mod semantics;
 mod session;
 mod settings;
+mod size_limit;
 pub mod statement;
 pub mod table;
 pub mod types;
@@ -28,6 +30,7 @@ pub use context::{OffsetRange, Progress, StatementContext, TopicSnapshot};
 pub use error::{ErrorKind, Result, SqlError};
 pub use provider::TopicTable;
 pub use scan::RangeReader;
+pub use semantics::Semantics;
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};
 

@@ -5,10 +5,13 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::{AsArray as _, StringArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{ScalarValue, exec_err};
-use datafusion::logical_expr::{ColumnarValue, Volatility, create_udf};
+use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
 use datafusion::prelude::SessionContext;
+use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
 use futures_util::{StreamExt as _, stream};
 
@@ -17,12 +20,42 @@ use crate::statement::Name;
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catalog};
 
+mod information_schema;
+
 /// The number of topics that are sampled at a time to list their columns.
 const SAMPLES_IN_FLIGHT: usize = 8;
+
+/// The words that start an expression instead of naming a column.
+const EXPRESSION_KEYWORDS: &[Keyword] = &[
+    Keyword::ALL,
+    Keyword::ARRAY,
+    Keyword::CASE,
+    Keyword::CAST,
+    Keyword::CURRENT_DATE,
+    Keyword::CURRENT_TIME,
+    Keyword::CURRENT_TIMESTAMP,
+    Keyword::DISTINCT,
+    Keyword::FALSE,
+    Keyword::INTERVAL,
+    Keyword::NOT,
+    Keyword::NULL,
+    Keyword::TRUE,
+];
 
 pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
     datafusion_pg_catalog::setup_pg_catalog(context, DATABASE, EmptyContextProvider)
         .map_err(|error| *error)?;
+    information_schema::install(context)?;
+    context.register_udf(quote_ident());
+    // Connection pools call this when they take a connection back. There are no locks.
+    let nothing = Arc::new(|_: &[ColumnarValue]| Ok(ColumnarValue::Scalar("".into())));
+    context.register_udf(create_udf(
+        "pg_advisory_unlock_all",
+        Vec::new(),
+        DataType::Utf8,
+        Volatility::Stable,
+        nothing,
+    ));
     let version = format!("PostgreSQL {SERVER_VERSION} (Keld {})", env!("CARGO_PKG_VERSION"));
     for (name, value) in
         [("version", version.as_str()), ("session_user", user), ("current_catalog", DATABASE)]
@@ -39,6 +72,27 @@ pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// The catalog's own function does not quote capitals, so `Orders` could mean `orders`.
+fn quote_ident() -> ScalarUDF {
+    let is_plain = |name: &str| {
+        let is_reserved = matches!(Token::make_word(name, None), Token::Word(word)
+            if RESERVED_FOR_TABLE_ALIAS.contains(&word.keyword) || EXPRESSION_KEYWORDS.contains(&word.keyword));
+        name.starts_with(|it: char| it.is_ascii_lowercase() || it == '_')
+            && name.chars().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '_')
+            && !is_reserved
+    };
+    let quote = move |arguments: &[ColumnarValue]| {
+        let names = arguments[0].to_array(1)?;
+        let quoted = names.as_string::<i32>().iter().map(|name| match name? {
+            name if is_plain(name) => Some(name.to_owned()),
+            name => Some(format!("\"{}\"", name.replace('"', "\"\""))),
+        });
+        Ok(ColumnarValue::Array(Arc::new(quoted.collect::<StringArray>())))
+    };
+    let text = DataType::Utf8;
+    create_udf("quote_ident", vec![text.clone()], text, Volatility::Immutable, Arc::new(quote))
 }
 
 /// Makes `current_setting()` return the values of `settings`.

@@ -30,13 +30,17 @@ fn default_name(expr: &ast::Expr) -> String {
     }
 }
 
-/// Gives an alias to each item that repeats another, as in `SELECT at, at::date`, which DataFusion
-/// would refuse.
+/// Gives an alias to each item that repeats another or its alias, as in `SELECT at, at::date`, which
+/// DataFusion would refuse.
 pub(crate) fn alias_repeated(items: &mut [SelectItem]) {
-    let mut seen = HashSet::new();
+    let aliases = items.iter().filter_map(|item| match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(alias.value.clone()),
+        _ => None,
+    });
+    let (aliases, mut seen) = (aliases.collect::<HashSet<_>>(), HashSet::new());
     for (index, item) in items.iter_mut().enumerate() {
         if let SelectItem::UnnamedExpr(expr) = item
-            && !seen.insert(uncast(expr).to_string())
+            && (!seen.insert(uncast(expr).to_string()) || aliases.contains(&default_name(expr)))
         {
             let alias = Ident::with_quote('"', format!("{}_{index}", default_name(expr)));
             *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use datafusion::sql::sqlparser::ast::{
     self, ExcludeSelectItem, Expr, Ident, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart,
@@ -13,17 +14,19 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use crate::statement::parse_generated;
-use crate::table::{Metadata, Tables};
-use crate::{ErrorKind, Result, SqlError};
+use crate::table::{Metadata, TableSpec, Tables};
+use crate::{ErrorKind, Result, Semantics, SqlError};
 use relation::Relation;
 pub(crate) use relation::TableReference;
 use scopes::Scopes;
 use spelling::Spelling;
+use using::MergedColumns;
 
 mod planner_gaps;
 mod relation;
 mod scopes;
 mod spelling;
+mod using;
 
 /// The relations that a query names.
 #[derive(Default)]
@@ -37,6 +40,9 @@ struct Rewriter<'t> {
     tables: &'t Tables,
     scopes: Scopes,
     spelling: Spelling,
+    semantics: Semantics,
+    /// Of each query that is being visited, innermost last.
+    merged: Vec<MergedColumns>,
 }
 
 fn flow(result: Result<()>) -> ControlFlow<SqlError> {
@@ -63,12 +69,18 @@ impl References {
     }
 
     /// Rewrites the statement that these references are from. `tables` must hold all of them.
-    pub(crate) fn rewrite(&self, statement: &mut ast::Statement, tables: &Tables) -> Result<()> {
+    pub(crate) fn rewrite(
+        &self,
+        statement: &mut ast::Statement,
+        tables: &Tables,
+        semantics: Semantics,
+    ) -> Result<()> {
         let mut spelling = Spelling::default();
         for (qualifier, table) in &self.relations {
             spelling.add(qualifier, table.as_ref().and_then(|table| tables.get(&table.key())));
         }
-        let mut rewriter = Rewriter { tables, scopes: Scopes::default(), spelling };
+        let mut rewriter =
+            Rewriter { tables, scopes: Scopes::default(), spelling, semantics, merged: Vec::new() };
         statement.visit(&mut rewriter).break_value().map_or(Ok(()), Err)
     }
 
@@ -109,6 +121,7 @@ impl VisitorMut for Rewriter<'_> {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
         self.scopes.enter(query);
+        self.merged.push(MergedColumns::default());
         planner_gaps::order_distinct_by_position(query);
         let tables = query.with.iter_mut().flat_map(|with| &mut with.cte_tables);
         tables
@@ -117,7 +130,8 @@ impl VisitorMut for Rewriter<'_> {
         ControlFlow::Continue(())
     }
 
-    fn post_visit_query(&mut self, _query: &mut Query) -> ControlFlow<SqlError> {
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<SqlError> {
+        self.merged.pop().unwrap_or_default().resolve_order(query);
         flow(self.scopes.leave())
     }
 
@@ -139,6 +153,8 @@ impl VisitorMut for Rewriter<'_> {
 /// A relation of a `FROM` clause, with the columns that `*` leaves out.
 struct WildcardSource {
     qualifier: Ident,
+    /// `None` for a subquery or a function.
+    table: Option<Arc<TableSpec>>,
     metadata: Vec<ObjectName>,
     /// The columns that the other side of a `USING` join shows.
     merged: Vec<ObjectName>,
@@ -173,13 +189,17 @@ impl Rewriter<'_> {
         Ok(())
     }
 
-    fn rewrite_select(&self, select: &mut Select) -> Result<()> {
+    fn rewrite_select(&mut self, select: &mut Select) -> Result<()> {
         let mut sources = Vec::new();
+        let mut merged = (self.semantics != Semantics::V1).then(|| MergedColumns::new(select));
         for from in &mut select.from {
-            self.add_sources(from, &mut sources)?;
+            self.add_sources(from, &mut sources, &mut merged)?;
         }
+        let mut merged = merged.unwrap_or_default();
+        merged.resolve(select);
         crate::result_columns::alias_repeated(&mut select.projection);
-        let hides = sources.iter().any(|source| !source.metadata.is_empty());
+        let hides =
+            merged.needs_conditions || sources.iter().any(|source| !source.metadata.is_empty());
         for item in std::mem::take(&mut select.projection) {
             match item {
                 SelectItem::ExprWithAlias { expr, mut alias } => {
@@ -192,6 +212,7 @@ impl Rewriter<'_> {
                         .push(SelectItem::Wildcard(excluding(options, &sources[0].metadata)));
                 }
                 SelectItem::Wildcard(options) if hides => {
+                    select.projection.extend(merged.items());
                     select.projection.extend(sources.iter().map(|source| {
                         let name = ObjectName::from(vec![source.qualifier.clone()]);
                         let merged =
@@ -217,6 +238,9 @@ impl Rewriter<'_> {
                 other => select.projection.push(other),
             }
         }
+        if let Some(own) = self.merged.last_mut() {
+            *own = merged;
+        }
         Ok(())
     }
 
@@ -224,7 +248,9 @@ impl Rewriter<'_> {
         &self,
         from: &mut ast::TableWithJoins,
         sources: &mut Vec<WildcardSource>,
+        merged: &mut Option<MergedColumns>,
     ) -> Result<()> {
+        let start = sources.len();
         self.add_source(&mut from.relation, sources)?;
         for join in &mut from.joins {
             use JoinOperator as Join;
@@ -238,6 +264,11 @@ impl Rewriter<'_> {
                     continue;
                 }
                 _ => Some(first),
+            };
+            let keeps = match join.join_operator {
+                Join::FullOuter(_) => (true, true),
+                Join::Right(_) | Join::RightOuter(_) => (false, true),
+                _ => (true, false),
             };
             let (Join::Join(constraint)
             | Join::Inner(constraint)
@@ -257,6 +288,15 @@ impl Rewriter<'_> {
                 }
                 JoinConstraint::Using(columns) => {
                     columns.iter_mut().for_each(|column| self.fix_column(column));
+                    let sides = sources[start..].split_at_mut(first - start);
+                    match merged {
+                        Some(merged) if merged.needs_conditions => {
+                            *constraint = JoinConstraint::On(merged.join(columns, sides, keeps)?);
+                            continue;
+                        }
+                        Some(merged) => merged.add(columns, sides.0),
+                        None => {}
+                    }
                     if let Some(source) = hidden_side.and_then(|side| sources.get_mut(side)) {
                         source.merged.clone_from(columns);
                     }
@@ -272,11 +312,10 @@ impl Rewriter<'_> {
         factor: &mut TableFactor,
         sources: &mut Vec<WildcardSource>,
     ) -> Result<()> {
-        let mut metadata = Vec::new();
+        let (mut metadata, mut spec) = (Vec::new(), None);
         let qualifier = match (Relation::of(factor)?, factor) {
             (Some(Relation { table, qualifier, .. }), _) => {
-                let spec =
-                    self.tables.get(&table.key()).filter(|_| self.scopes.find(&table).is_none());
+                spec = self.tables.get(&table.key()).filter(|_| self.scopes.find(&table).is_none());
                 if spec.is_some_and(|spec| spec.hides_metadata()) {
                     metadata.extend(
                         Metadata::ALL.map(|it| ObjectName::from(vec![Ident::new(it.name())])),
@@ -285,7 +324,7 @@ impl Rewriter<'_> {
                 qualifier
             }
             (None, TableFactor::NestedJoin { table_with_joins, alias: None }) => {
-                return self.add_sources(table_with_joins, sources);
+                return self.add_sources(table_with_joins, sources, &mut None);
             }
             // `*` over a join is expanded by relation, so each needs a name.
             (
@@ -305,7 +344,12 @@ impl Rewriter<'_> {
                 }
             },
         };
-        sources.push(WildcardSource { qualifier, metadata, merged: Vec::new() });
+        sources.push(WildcardSource {
+            qualifier,
+            table: spec.cloned(),
+            metadata,
+            merged: Vec::new(),
+        });
         Ok(())
     }
 

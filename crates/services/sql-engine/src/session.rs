@@ -24,14 +24,15 @@ use crate::statement::{CreateTable, Name, Query};
 use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
-    ErrorKind, Progress, Result, Settings, StatementContext, catalog, expansion, postgres_catalog,
-    result_columns, windows,
+    ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
+    postgres_catalog, result_columns, semantics, size_limit, windows,
 };
 
 /// The memory pool and the temporary files that the sessions of a process share.
 #[derive(Clone, Debug)]
 pub struct Engine {
     runtime: Arc<RuntimeEnv>,
+    memory_bytes: usize,
 }
 
 /// The settings and the credentials of one user. It runs one statement at a time.
@@ -67,12 +68,13 @@ impl Engine {
     pub fn new(memory_bytes: usize) -> Result<Self> {
         Ok(Self {
             runtime: RuntimeEnvBuilder::new().with_memory_limit(memory_bytes, 1.0).build_arc()?,
+            memory_bytes,
         })
     }
 
     /// Starts a session that reads the cluster as `client` does. `user` is only displayed.
     pub fn session(&self, client: Client, user: &str, settings: Settings) -> Result<Session> {
-        let topics = self.context(false)?;
+        let topics = SessionContext::new_with_state(semantics::install(self.context()?.state()));
         Ok(Session {
             settings,
             engine: self.clone(),
@@ -83,10 +85,9 @@ impl Engine {
         })
     }
 
-    fn context(&self, has_information_schema: bool) -> Result<SessionContext> {
+    fn context(&self) -> Result<SessionContext> {
         let mut config = SessionConfig::new()
             .with_default_catalog_and_schema(DATABASE, SCHEMA)
-            .with_information_schema(has_information_schema)
             // Scans are already parallel, and this keeps the order of a single partition.
             .with_round_robin_repartition(false);
         let options = config.options_mut();
@@ -96,6 +97,7 @@ impl Engine {
         let mut context = SessionContext::new_with_config_rt(config, Arc::clone(&self.runtime));
         datafusion_functions_json::register_all(&mut context)?;
         windows::functions().into_iter().for_each(|function| context.register_udf(function));
+        size_limit::install(&context, self.memory_bytes)?;
         Ok(context)
     }
 }
@@ -119,12 +121,19 @@ impl Session {
             References::of(&mut syntax)?;
             (self.system_catalog()?, postgres_catalog::tables(context, &query.text).await?)
         } else {
+            let planner = match query.semantics {
+                Semantics::V1 => self.engine.context()?,
+                Semantics::V2 => {
+                    semantics::syntax::rewrite(&mut syntax);
+                    self.topics.clone()
+                }
+            };
             let references = References::of(&mut syntax)?;
             let resolving: Vec<_> =
                 references.tables().into_iter().map(|it| resolve(context, it, known)).collect();
             let tables: Tables = try_join_all(resolving).await?.into_iter().collect();
-            references.rewrite(&mut syntax, &tables)?;
-            (self.topics.clone(), tables)
+            references.rewrite(&mut syntax, &tables, query.semantics)?;
+            (planner, tables)
         };
         let schema = MemorySchemaProvider::new();
         for (name, spec) in &tables {
@@ -137,13 +146,16 @@ impl Session {
         let database =
             planner.catalog(DATABASE).ok_or_else(|| ErrorKind::Invalid.error("no database"))?;
         database.register_schema(SCHEMA, Arc::new(schema))?;
-        let state = planner.state();
+        let mut state = planner.state();
+        // Tools wrap a user's query in `SELECT * FROM (…) LIMIT 1000`, and expect its order.
+        state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination =
+            query.is_view;
         let plan = state.statement_to_plan(PlannerStatement::Statement(syntax)).await;
         if !query.is_catalog {
             // An idle session must not keep the statement's connections open.
             database.register_schema(SCHEMA, Arc::new(MemorySchemaProvider::new()))?;
         }
-        let plan = plan?;
+        let plan = semantics::lateral::unnest_left_side(plan?)?;
         expansion::check_plan(&plan)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
@@ -183,7 +195,7 @@ impl Session {
         let context = match self.system_catalog.take() {
             Some(context) => context,
             None => {
-                let context = self.engine.context(true)?;
+                let context = self.engine.context()?;
                 postgres_catalog::install(&context, &self.user)?;
                 context
             }

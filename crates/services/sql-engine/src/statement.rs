@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use crate::types::ColumnType;
-use crate::{ErrorKind, Result, SqlError};
+use crate::{ErrorKind, Result, Semantics, SqlError};
 use script::Source;
 
 mod catalog_query;
@@ -94,6 +94,9 @@ pub struct Query {
     pub(crate) syntax: Box<ast::Statement>,
     /// Whether it reads PostgreSQL's system catalog instead of topics.
     pub(crate) is_catalog: bool,
+    /// Whether it defines a view, whose rows have no order.
+    pub(crate) is_view: bool,
+    pub(crate) semantics: Semantics,
 }
 
 /// The declaration of a topic's columns.
@@ -124,10 +127,21 @@ pub struct CreateView {
 impl Query {
     /// Parses the text of one query.
     pub fn parse(text: &str) -> Result<Self> {
-        match <[Statement; 1]>::try_from(parse(text)?) {
-            Ok([Statement::Query(query)]) => Ok(query),
-            _ => Err(ErrorKind::Syntax.error("expected one query")),
+        Self::parse_with(text, Semantics::default())
+    }
+
+    /// Parses the query of a view that was created with `semantics`.
+    pub fn parse_view(text: &str, semantics: Semantics) -> Result<Self> {
+        Ok(Self { is_view: true, ..Self::parse_with(text, semantics)? })
+    }
+
+    fn parse_with(text: &str, semantics: Semantics) -> Result<Self> {
+        if let [source] = &script::split(text, semantics)?[..]
+            && let Statement::Query(query) = parse_statement(source)?
+        {
+            return Ok(Self { semantics, ..query });
         }
+        Err(ErrorKind::Syntax.error("expected one query"))
     }
 
     /// Whether the query reads PostgreSQL's system catalog instead of topics.
@@ -143,13 +157,19 @@ impl Query {
         if !matches!(explained, ast::Statement::Query(_)) {
             return Err(ErrorKind::Unsupported.error("expected a SELECT statement"));
         }
-        Ok(Self { text, syntax: Box::new(syntax), is_catalog: false })
+        Ok(Self {
+            text,
+            syntax: Box::new(syntax),
+            is_catalog: false,
+            is_view: false,
+            semantics: Semantics::default(),
+        })
     }
 }
 
 /// Parses the statements of a script. One invalid statement fails the whole script.
 pub fn parse(script: &str) -> Result<Vec<Statement>> {
-    script::split(script)?.iter().map(parse_statement).collect()
+    script::split(script, Semantics::default())?.iter().map(parse_statement).collect()
 }
 
 fn parse_statement(source: &Source<'_>) -> Result<Statement> {
@@ -161,7 +181,7 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
             if catalog_query::is_named(&source.tokens) =>
         {
             script::check_complexity(&source.tokens, CATALOG_NESTING_MAX)?;
-            let syntax = catalog_query::parse(source.text)?;
+            let syntax = catalog_query::parse(source)?;
             return Ok(Statement::Query(Query {
                 is_catalog: true,
                 ..Query::new(source.text.to_owned(), syntax)?

@@ -13,7 +13,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::{Metadata, RowSource};
 use keld_sql_engine::types::Column;
-use keld_sql_engine::{Planned, Result, StatementContext, TopicTable};
+use keld_sql_engine::{Planned, Result, Semantics, StatementContext, TopicTable};
 use keld_streams::{BatchOutput, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
@@ -33,9 +33,17 @@ mod prepare;
 mod sink;
 mod time_roles;
 
-/// The first word of a layout. Increase it when the format of the state or of the repartition
-/// topics changes.
-const FORMAT_VERSION: &str = "v1";
+/// The first word of a layout, with the semantics of such views. New views get the last one. Add a
+/// version when the result of an expression, or the format of the state or of the repartition
+/// topics, changes.
+const VERSIONS: [(&str, Semantics); 2] = [("v1", Semantics::V1), ("v2", Semantics::V2)];
+
+/// The version in the layout of `view`, or the newest if it has none or an unknown one.
+pub(crate) fn version(view: &View) -> (&'static str, Semantics) {
+    let stored = view.layout.split(';').next();
+    let [.., newest] = VERSIONS;
+    VERSIONS.into_iter().find(|(name, _)| Some(*name) == stored).unwrap_or(newest)
+}
 
 /// A compiled view.
 pub(crate) struct Compiled {
@@ -86,7 +94,7 @@ pub(crate) fn compile(
         grace_ms: view.grace_ms,
         topics: BTreeMap::new(),
         stages: Vec::new(),
-        layout: FORMAT_VERSION.to_owned(),
+        layout: version(view).0.to_owned(),
         has_windows: false,
         lookup_metrics: Arc::default(),
         notices: Vec::new(),

@@ -383,12 +383,12 @@ pub fn shellcheck() -> Result<PathBuf> {
     debian("shellcheck", "shellcheck")
 }
 
-/// Returns the directory of the compiled Go test programs `franz`, `sarama` and `schemas`, which
-/// wrap Go client libraries.
+/// Returns the directory of the compiled Go test programs `franz`, `sarama`, `schemas` and
+/// `postgres`, which wrap Go client libraries.
 pub fn go_drivers() -> Result<PathBuf> {
     let source = tests_directory().join("go");
     let mut inputs = vec![source.join("go.mod"), source.join("go.sum")];
-    for folder in ["wire", "franz", "sarama", "schemas"] {
+    for folder in ["wire", "franz", "sarama", "schemas", "postgres"] {
         inputs.push(source.join(folder).join(if folder == "wire" { "wire.go" } else { "main.go" }));
     }
     inputs.extend(
@@ -400,7 +400,7 @@ pub fn go_drivers() -> Result<PathBuf> {
         let mut command = Command::new("go");
         command.current_dir(&source).env("GOFLAGS", "-mod=readonly -buildvcs=false");
         command.args(["build", "-gcflags=all=-dwarf=false -l", "-ldflags=-w"]);
-        run(command.arg("-o").arg(target).args(["./franz", "./sarama", "./schemas"]))
+        run(command.arg("-o").arg(target).args(["./franz", "./sarama", "./schemas", "./postgres"]))
     })
 }
 

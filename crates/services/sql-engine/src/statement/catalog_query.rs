@@ -1,5 +1,6 @@
 //! Recognizes and parses the queries of PostgreSQL's system catalog.
 
+use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use datafusion::sql::sqlparser::ast;
@@ -7,6 +8,8 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use datafusion_pg_catalog::pg_catalog::PG_CATALOG_TABLES;
 use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 
+use super::script::{Source, parse_generated};
+use crate::name::SCHEMA;
 use crate::{ErrorKind, Result};
 
 /// Functions that only the catalog's context has.
@@ -34,6 +37,56 @@ pub(super) fn is_named(tokens: &[TokenWithSpan]) -> bool {
     })
 }
 
-pub(super) fn parse(text: &str) -> Result<ast::Statement> {
-    PARSER.parse(text)?.pop().ok_or_else(|| ErrorKind::Syntax.error("expected one query"))
+pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
+    let text = with_search_path(source);
+    let statement = PARSER.parse(&text)?.pop();
+    let mut statement = statement.ok_or_else(|| ErrorKind::Syntax.error("expected one query"))?;
+    let replaced = ast::visit_expressions_mut(&mut statement, |expr| {
+        replace_to_regtype(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue)
+    });
+    replaced.break_value().map_or(Ok(statement), Err)
+}
+
+/// psycopg looks up types with this function, which the catalog lacks.
+fn replace_to_regtype(expr: &mut ast::Expr) -> Result<()> {
+    if let ast::Expr::Function(call) = expr
+        && call.name.to_string().eq_ignore_ascii_case("to_regtype")
+    {
+        let lookup =
+            format!("SELECT max(oid) FROM pg_catalog.pg_type WHERE typname = {}", call.args);
+        *expr = ast::Expr::Subquery(parse_generated(&lookup)?);
+    }
+    Ok(())
+}
+
+/// Replaces each `IN (SELECT …)` that splits `search_path` into its schemas with the only schema.
+/// Grafana sends such a subquery, which DataFusion cannot run.
+fn with_search_path(source: &Source<'_>) -> String {
+    let is_word = |token: &TokenWithSpan, wanted: &str| matches!(&token.token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
+    let (mut text, mut rest, mut open) = (String::new(), source.text, Vec::new());
+    for (index, token) in source.tokens.iter().enumerate() {
+        let start = match token.token {
+            Token::LParen => {
+                open.push(index);
+                continue;
+            }
+            Token::RParen => open.pop().unwrap_or(0),
+            _ => continue,
+        };
+        let [before, _, first, inner @ ..] = &source.tokens[start.saturating_sub(1)..index] else {
+            continue;
+        };
+        let splits_path = || {
+            let is_path = |it: &TokenWithSpan| matches!(&it.token, Token::SingleQuotedString(text) if text == "search_path");
+            inner.iter().any(|it| is_word(it, "string_to_array"))
+                && inner.iter().any(is_path)
+                && !inner.iter().any(|it| is_word(it, "select"))
+        };
+        if is_word(before, "in") && is_word(first, "select") && splits_path() {
+            text += &rest[..rest.len() - source.text_from(first.span.start).len()];
+            text += &format!("'{SCHEMA}'");
+            rest = source.text_from(token.span.start);
+        }
+    }
+    text + rest
 }

@@ -62,7 +62,7 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     let options = parse_options(parser, known)?;
     parser.expect_keyword_is(Keyword::AS)?;
     let text = source.text_from(parser.peek_token_ref().span.start).to_owned();
-    let query = Query::new(text, parser.parse_statement()?)?;
+    let query = Query { is_view: true, ..Query::new(text, parser.parse_statement()?)? };
     Ok(Statement::CreateView(CreateView { name, is_materialized, if_not_exists, options, query }))
 }
 

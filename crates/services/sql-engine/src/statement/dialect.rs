@@ -9,6 +9,8 @@ use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDia
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 
+use crate::Semantics;
+
 /// How often the parser may start an expression, per token. It backtracks, which takes exponential
 /// time for some nested expressions, and a timeout cannot interrupt it.
 const ATTEMPTS_PER_TOKEN: usize = 64;
@@ -17,15 +19,16 @@ const ATTEMPTS_PER_TOKEN: usize = 64;
 pub(super) struct BoundedDialect {
     base: &'static dyn Dialect,
     attempts_left: Cell<usize>,
+    semantics: Semantics,
 }
 
 impl BoundedDialect {
     /// The dialect for a statement with `tokens` tokens. Only the generic dialect has the struct
     /// types that a declaration needs.
-    pub(super) fn new(tokens: usize, is_declaration: bool) -> Self {
+    pub(super) fn new(tokens: usize, is_declaration: bool, semantics: Semantics) -> Self {
         let base: &dyn Dialect =
             if is_declaration { &GenericDialect {} } else { &PostgreSqlDialect {} };
-        Self { base, attempts_left: Cell::new(tokens * ATTEMPTS_PER_TOKEN) }
+        Self { base, attempts_left: Cell::new(tokens * ATTEMPTS_PER_TOKEN), semantics }
     }
 }
 
@@ -68,6 +71,24 @@ impl Dialect for BoundedDialect {
         self.attempts_left.set(left);
         // This is the only error after which the parser tries no alternative.
         (left == 0).then_some(Err(ParserError::RecursionLimitExceeded))
+    }
+
+    /// The parser would read `a IS DISTINCT FROM b AND c` as `a IS DISTINCT FROM (b AND c)`.
+    fn parse_infix(
+        &self,
+        parser: &mut Parser<'_>,
+        left: &Expr,
+        precedence: u8,
+    ) -> Option<Result<Expr, ParserError>> {
+        use Keyword::{DISTINCT, FROM, IS, NOT};
+        let comparison = match self.semantics {
+            Semantics::V1 => return None,
+            _ if parser.parse_keywords(&[IS, DISTINCT, FROM]) => Expr::IsDistinctFrom,
+            _ if parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]) => Expr::IsNotDistinctFrom,
+            _ => return None,
+        };
+        let right = parser.parse_subexpr(precedence);
+        Some(right.map(|right| comparison(Box::new(left.clone()), Box::new(right))))
     }
 
     as_base!(

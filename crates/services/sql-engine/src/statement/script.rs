@@ -8,12 +8,13 @@ use datafusion::sql::sqlparser::tokenizer::{Location, Token, TokenWithSpan, Toke
 
 use super::dialect::BoundedDialect;
 use super::{NESTING_MAX, OPERATORS_MAX, SCRIPT_BYTES_MAX, STATEMENT_BYTES_MAX, too_deep};
-use crate::{ErrorKind, Result};
+use crate::{ErrorKind, Result, Semantics};
 
 /// The text of a statement, and its tokens without whitespace and comments.
 pub(super) struct Source<'s> {
     pub(super) text: &'s str,
     pub(super) tokens: Vec<TokenWithSpan>,
+    semantics: Semantics,
 }
 
 impl<'s> Source<'s> {
@@ -21,7 +22,7 @@ impl<'s> Source<'s> {
         let is = |it: &TokenWithSpan, keyword| matches!(&it.token, Token::Word(word) if word.keyword == keyword);
         let is_declaration = self.tokens.first().is_some_and(|it| is(it, Keyword::CREATE))
             && self.tokens.iter().take(4).any(|it| is(it, Keyword::TABLE));
-        BoundedDialect::new(self.tokens.len(), is_declaration)
+        BoundedDialect::new(self.tokens.len(), is_declaration, self.semantics)
     }
 
     pub(super) fn parser<'d>(&self, dialect: &'d BoundedDialect) -> Parser<'d> {
@@ -42,7 +43,7 @@ impl<'s> Source<'s> {
 
 /// Parses a query that this crate has generated.
 pub(crate) fn parse_generated(text: &str) -> Result<Box<Query>> {
-    let source = Source { text, tokens: tokenize(text)? };
+    let source = Source { text, tokens: tokenize(text)?, semantics: Semantics::default() };
     Ok(source.parser(&source.dialect()).parse_query()?)
 }
 
@@ -60,7 +61,7 @@ fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
     Ok(tokens)
 }
 
-pub(super) fn split(script: &str) -> Result<Vec<Source<'_>>> {
+pub(super) fn split(script: &str, semantics: Semantics) -> Result<Vec<Source<'_>>> {
     if script.len() > SCRIPT_BYTES_MAX {
         return Err(too_long("script", SCRIPT_BYTES_MAX));
     }
@@ -78,11 +79,28 @@ pub(super) fn split(script: &str) -> Result<Vec<Source<'_>>> {
         if text.len() > STATEMENT_BYTES_MAX {
             return Err(too_long("statement", STATEMENT_BYTES_MAX));
         }
-        let tokens: Vec<_> = tokens.iter().filter(is_content).cloned().collect();
+        let mut tokens = tokens.to_vec();
+        if semantics != Semantics::V1 {
+            tokens.dedup_by(append_digit_groups);
+        }
+        tokens.retain(|token| is_content(&token));
         check_complexity(&tokens, NESTING_MAX)?;
-        sources.push(Source { text, tokens });
+        sources.push(Source { text, tokens, semantics });
     }
     Ok(sources)
+}
+
+/// Makes `1_000` one number. The tokenizer reads it as 1 with the alias `_000`.
+fn append_digit_groups(next: &mut TokenWithSpan, number: &mut TokenWithSpan) -> bool {
+    let (Token::Number(digits, _), Token::Word(word)) = (&mut number.token, &next.token) else {
+        return false;
+    };
+    let is_groups =
+        word.quote_style.is_none() && word.value.chars().all(|it| it == '_' || it.is_ascii_digit());
+    if is_groups {
+        digits.extend(word.value.chars().filter(char::is_ascii_digit));
+    }
+    is_groups
 }
 
 /// Whether `text` ends with a semicolon that is not in a string or a comment.

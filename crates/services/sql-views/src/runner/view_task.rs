@@ -12,7 +12,7 @@ use keld_transport::timer;
 use tokio::sync::watch;
 
 use super::Runner;
-use crate::compile::{Compiled, compile};
+use crate::compile::{Compiled, compile, version};
 use crate::operators::lookup::LookupMetrics;
 use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 
@@ -66,8 +66,8 @@ impl ViewTask {
             "",
             SessionSettings::default(),
         )?;
-        let planned =
-            session.plan(context, &Query::parse(&self.view.query)?, &self.view.tables).await?;
+        let query = Query::parse_view(&self.view.query, version(&self.view).1)?;
+        let planned = session.plan(context, &query, &self.view.tables).await?;
         let (starting, lookups) = {
             let Compiled { topology, layout, has_windows, lookup_metrics, .. } =
                 compile(&planned, &self.view, &self.name, context)?;

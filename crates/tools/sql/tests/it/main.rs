@@ -1,5 +1,5 @@
 //! Starts brokers for the SQL tests, which are in `tests/python/sql` because their clients are
-//! Python's and their oracle is DuckDB.
+//! Python's and their oracles are DuckDB and PostgreSQL.
 
 use std::process::Command;
 
@@ -20,6 +20,10 @@ fn run(node: &TestNode, tests: &[&str], variables: &[(&str, String)]) {
 
 fn keld() -> TestNode {
     TestNode::keld().expect("a node")
+}
+
+fn psql() -> (&'static str, String) {
+    ("PSQL", setup::postgres().expect("PostgreSQL").join("psql").display().to_string())
 }
 
 #[test]
@@ -46,14 +50,20 @@ fn random_queries_and_tpch_give_duckdbs_results() {
 }
 
 #[test]
+fn ordinary_and_random_queries_give_postgresqls_results() {
+    run(&keld(), &["test_dialect"], &[psql()]);
+}
+
+#[test]
 fn postgresql_clients_list_tables_and_run_queries() {
     let class_path =
         [setup::debezium_jars().expect("jars").join("*"), setup::sql_jdbc().expect("classes")];
     let class_path = std::env::join_paths(class_path).expect("a class path");
-    let psql = setup::postgres().expect("PostgreSQL").join("psql");
+    let pgx = setup::go_drivers().expect("Go programs").join("postgres");
     let variables = [
         ("JDBC_CLASS_PATH", class_path.display().to_string()),
-        ("PSQL", psql.display().to_string()),
+        ("PGX", pgx.display().to_string()),
+        psql(),
     ];
     run(&keld(), &["test_postgres"], &variables);
 }

@@ -1,0 +1,158 @@
+//! Gives PostgreSQL's result where DataFusion would give another one without an error.
+//!
+//! `syntax` runs before planning, `lateral` after it, and the other modules in an analyzer rule,
+//! which sees the values of parameters. That rule must not change the type of an expression.
+
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
+use datafusion::error::Result;
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable as _, LogicalPlan, Operator};
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
+use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
+
+mod array_literals;
+mod integers;
+mod intervals;
+pub(crate) mod lateral;
+mod set_operations;
+mod similar_to;
+mod subqueries;
+mod sum;
+pub(crate) mod syntax;
+mod time_formats;
+mod timestamps;
+
+/// A version of the rules by which a query is evaluated.
+///
+/// A view keeps the version that it was created with, because taking a row back must compute the
+/// values that adding it did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Semantics {
+    /// DataFusion's rules.
+    V1,
+    /// DataFusion's rules, corrected to match PostgreSQL's.
+    #[default]
+    V2,
+}
+
+/// Each replaces one node of an expression, whose operands are already corrected.
+const CORRECTIONS: [fn(&Expr, &DFSchema) -> Result<Option<Expr>>; 7] = [
+    array_literals::correct,
+    integers::correct,
+    sum::correct,
+    intervals::correct,
+    timestamps::correct,
+    time_formats::correct,
+    similar_to::correct,
+];
+
+#[derive(Debug)]
+struct Corrections;
+
+/// Adds the rules of [`Semantics::V2`] to `state`.
+pub(crate) fn install(mut state: SessionState) -> SessionState {
+    // This optimization helps only file formats, and fails on the plans that `lateral` builds.
+    state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;
+    let mut planners = state.expr_planners().to_vec();
+    planners.extend([Arc::new(intervals::Planner) as _, Arc::new(integers::Planner) as _]);
+    SessionStateBuilder::new_from_existing(state)
+        .with_expr_planners(planners)
+        .with_analyzer_rules(vec![
+            Arc::new(ResolveGroupingFunction::new()),
+            Arc::new(Corrections),
+            Arc::new(TypeCoercion::new()),
+        ])
+        .build()
+}
+
+impl AnalyzerRule for Corrections {
+    fn name(&self) -> &str {
+        "postgresql_semantics"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _config: &ConfigOptions) -> Result<LogicalPlan> {
+        let corrected = plan.transform_up_with_subqueries(|node| {
+            correct_expressions(node)?
+                .transform_data(subqueries::correct)?
+                .transform_data(set_operations::correct)
+        });
+        Ok(corrected?.data)
+    }
+}
+
+fn correct_expressions(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let (schema, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
+    let correct_root = |root: Expr| {
+        let name = names.save(&root);
+        let corrected = root.transform_up(|expr| {
+            CORRECTIONS.iter().try_fold(Transformed::no(expr), |expr, correction| {
+                Ok(correction(&expr.data, &schema)?.map_or(expr, Transformed::yes))
+            })
+        });
+        Ok(corrected?.update_data(|root| name.restore(root)))
+    };
+    node.map_expressions(|root| match root {
+        Expr::GroupingSet(_) => root.map_children(correct_root),
+        _ => correct_root(root),
+    })
+}
+
+/// The text of a string constant.
+fn constant_text(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Cast(cast) if cast.field.data_type().is_string() => constant_text(&cast.expr),
+        _ => expr.as_literal()?.try_as_str()?,
+    }
+}
+
+/// Replaces each operand of a comparison with the result of `convert`, which also gets the types of
+/// all operands. Returns `None` if `expr` is no comparison or nothing was replaced.
+fn convert_compared(
+    expr: &Expr,
+    schema: &DFSchema,
+    convert: impl Fn(&Expr, &DataType, &[DataType]) -> Option<Expr>,
+) -> Result<Option<Expr>> {
+    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+    match expr {
+        Expr::BinaryExpr(BinaryExpr {
+            op: Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom,
+            ..
+        })
+        | Expr::Between(_)
+        | Expr::InList(_) => {}
+        _ => return Ok(None),
+    }
+    let mut operands = Vec::new();
+    expr.apply_children(|operand| {
+        operands.push((operand, type_of(operand, schema)));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let mut types: Vec<DataType> = Vec::new();
+    for (_, data_type) in &operands {
+        if !types.contains(data_type) {
+            types.push(data_type.clone());
+        }
+    }
+    let converted = operands.iter().map(|(operand, own)| convert(operand, own, &types));
+    let converted: Vec<Option<Expr>> = converted.collect();
+    if converted.iter().all(Option::is_none) {
+        return Ok(None);
+    }
+    let mut converted = converted.into_iter();
+    let replace = |operand| Ok(Transformed::yes(converted.next().flatten().unwrap_or(operand)));
+    Ok(Some(expr.clone().map_children(replace)?.data))
+}
+
+/// The type of `expr`, or `Null` if it has none. DataFusion's type check reports that case.
+fn type_of(expr: &Expr, schema: &DFSchema) -> DataType {
+    expr.get_type(schema).unwrap_or(DataType::Null)
+}

@@ -1,0 +1,162 @@
+//! Compares and scales intervals by their length.
+//!
+//! Arrow compares months first, then days, then nanoseconds, and the difference of two timestamps
+//! has only nanoseconds. So it would be shorter than one day, whatever its length.
+
+use std::sync::{Arc, LazyLock};
+
+use datafusion::arrow::array::{AsArray as _, IntervalMonthDayNanoArray};
+use datafusion::arrow::compute::try_binary;
+use datafusion::arrow::datatypes::{
+    DataType, Float64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, TimeUnit,
+};
+use datafusion::arrow::error::ArrowError;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, cast, create_udf, lit};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
+
+use super::{constant_text, convert_compared, type_of};
+use crate::types::ColumnType;
+
+const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const DAY_NANOS: i64 = 86_400_000_000_000;
+const MONTH_DAYS: i32 = 30;
+
+/// Carries whole days out of the time, after which Arrow's order is that of the lengths.
+static IN_DAYS: LazyLock<ScalarUDF> = LazyLock::new(|| {
+    let function = |arguments: &[ColumnarValue]| {
+        let intervals = arguments[0].to_array(1)?;
+        let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>();
+        let converted: IntervalMonthDayNanoArray = intervals.try_unary(in_days)?;
+        Ok(ColumnarValue::Array(Arc::new(converted)))
+    };
+    create_udf(
+        "interval_in_days",
+        vec![INTERVAL],
+        INTERVAL,
+        Volatility::Immutable,
+        Arc::new(function),
+    )
+});
+
+static SCALED: LazyLock<ScalarUDF> = LazyLock::new(|| {
+    let function = |arguments: &[ColumnarValue]| {
+        let arrays = ColumnarValue::values_to_arrays(arguments)?;
+        let intervals = arrays[0].as_primitive::<IntervalMonthDayNanoType>();
+        let factors = arrays[1].as_primitive::<Float64Type>();
+        let products: IntervalMonthDayNanoArray = try_binary(intervals, factors, scaled)?;
+        Ok(ColumnarValue::Array(Arc::new(products)))
+    };
+    let arguments = vec![INTERVAL, DataType::Float64];
+    create_udf("interval_times", arguments, INTERVAL, Volatility::Immutable, Arc::new(function))
+});
+
+/// Plans the product and the quotient of an interval and a number, and keeps the time of day in the
+/// sum of a date and an interval.
+#[derive(Debug)]
+pub(super) struct Planner;
+
+impl ExprPlanner for Planner {
+    fn plan_binary_op(
+        &self,
+        mut expr: RawBinaryExpr,
+        schema: &DFSchema,
+    ) -> Result<PlannerResult<RawBinaryExpr>> {
+        use BinaryOperator::{Divide, Minus, Multiply, Plus};
+        if !matches!(expr.op, Plus | Minus | Multiply | Divide) {
+            return Ok(PlannerResult::Original(expr));
+        }
+        let right = type_of(&expr.right, schema);
+        // The left side can be a long chain, whose type is expensive to find.
+        if right.is_numeric() && matches!(expr.op, Plus | Minus) {
+            return Ok(PlannerResult::Original(expr));
+        }
+        let left = type_of(&expr.left, schema);
+        let float = |number| cast(number, DataType::Float64);
+        let product = |interval, factor| {
+            Ok(PlannerResult::Planned(SCALED.call(vec![cast(interval, INTERVAL), factor])))
+        };
+        match expr.op {
+            Multiply if is_interval(&left) && right.is_numeric() => {
+                return product(expr.left, float(expr.right));
+            }
+            Multiply if left.is_numeric() && is_interval(&right) => {
+                return product(expr.right, float(expr.left));
+            }
+            Divide if is_interval(&left) && right.is_numeric() => {
+                return product(expr.left, lit(1.0) / float(expr.right));
+            }
+            Plus | Minus if left == DataType::Date32 && has_time(&expr.right, &right) => {
+                expr.left = cast(expr.left, ColumnType::Timestamp.arrow());
+            }
+            Plus if right == DataType::Date32 && has_time(&expr.left, &left) => {
+                expr.right = cast(expr.right, ColumnType::Timestamp.arrow());
+            }
+            _ => {}
+        }
+        Ok(PlannerResult::Original(expr))
+    }
+}
+
+fn is_interval(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
+}
+
+/// Whether `expr` is an interval that may not be whole days.
+fn has_time(expr: &Expr, data_type: &DataType) -> bool {
+    match expr.as_literal() {
+        Some(ScalarValue::IntervalMonthDayNano(Some(interval))) => interval.nanoseconds != 0,
+        _ => is_interval(data_type),
+    }
+}
+
+pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
+    let in_days = |interval: &Expr| IN_DAYS.call(vec![cast(interval.clone(), INTERVAL)]);
+    let Expr::ScalarFunction(call) = expr else {
+        return convert_compared(expr, schema, |operand, own, all| {
+            let is_convertible = is_interval(own) || own.is_string();
+            (is_convertible && all.iter().any(is_interval)).then(|| in_days(operand))
+        });
+    };
+    let types = || call.args.iter().map(|argument| type_of(argument, schema));
+    let arguments = match (call.name(), &call.args[..]) {
+        ("greatest" | "least", _) if type_of(expr, schema) == INTERVAL => {
+            let convert =
+                |(it, own): (&Expr, _)| if is_interval(&own) { in_days(it) } else { it.clone() };
+            call.args.iter().zip(types()).map(convert).collect()
+        }
+        ("date_part", [part, value]) if matches!(type_of(value, schema), DataType::Duration(_)) => {
+            if constant_text(part).is_some_and(|part| part.eq_ignore_ascii_case("epoch")) {
+                let micros = cast(value.clone(), DataType::Duration(TimeUnit::Microsecond));
+                return Ok(Some(cast(cast(micros, DataType::Int64), DataType::Float64) / lit(1e6)));
+            }
+            vec![part.clone(), in_days(value)]
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(Expr::ScalarFunction(ScalarFunction::new_udf(Arc::clone(&call.func), arguments))))
+}
+
+fn out_of_range() -> ArrowError {
+    ArrowError::ComputeError("interval out of range".to_owned())
+}
+
+fn in_days(interval: IntervalMonthDayNano) -> Result<IntervalMonthDayNano, ArrowError> {
+    let days = i128::from(interval.months) * i128::from(MONTH_DAYS) + i128::from(interval.days);
+    let nanos = days * i128::from(DAY_NANOS) + i128::from(interval.nanoseconds);
+    let days = i32::try_from(nanos / i128::from(DAY_NANOS)).map_err(|_| out_of_range())?;
+    Ok(IntervalMonthDayNano::new(0, days, (nanos % i128::from(DAY_NANOS)) as i64))
+}
+
+/// A fraction of a month becomes days, and a fraction of a day becomes time, in whole microseconds.
+fn scaled(interval: IntervalMonthDayNano, factor: f64) -> Result<IntervalMonthDayNano, ArrowError> {
+    let months = f64::from(interval.months) * factor;
+    let days = f64::from(interval.days) * factor + months.fract() * f64::from(MONTH_DAYS);
+    let micros = (interval.nanoseconds as f64 * factor + days.fract() * DAY_NANOS as f64) / 1e3;
+    let fits = |whole: f64| whole.abs() < f64::from(i32::MAX);
+    let nanos = (micros.round() as i64).checked_mul(1000).filter(|_| fits(months) && fits(days));
+    Ok(IntervalMonthDayNano::new(months as i32, days as i32, nanos.ok_or_else(out_of_range)?))
+}

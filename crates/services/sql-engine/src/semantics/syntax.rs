@@ -1,0 +1,160 @@
+//! Rewrites PostgreSQL's spellings into DataFusion's.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, CharacterLength, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
+    FunctionArgumentList, FunctionArguments, Ident, LimitClause, ObjectName, Query, Statement,
+    TableAlias, TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut,
+    visit_expressions,
+};
+
+/// PostgreSQL's names of functions, with DataFusion's.
+const FUNCTIONS: &[(&str, &str)] =
+    &[("date", "to_date"), ("every", "bool_and"), ("sign", "signum"), ("variance", "var_samp")];
+
+struct Rewriter {
+    /// The unqualified column names in the statement, in lowercase.
+    columns: BTreeSet<String>,
+}
+
+pub(crate) fn rewrite(statement: &mut Statement) {
+    let mut columns = BTreeSet::new();
+    let ControlFlow::<Infallible>::Continue(()) = visit_expressions(&*statement, |expr| {
+        if let Expr::Identifier(name) = expr {
+            columns.insert(name.value.to_lowercase());
+        }
+        ControlFlow::Continue(())
+    });
+    let ControlFlow::Continue(()) = statement.visit(&mut Rewriter { columns });
+}
+
+/// A call of the function `name`.
+pub(crate) fn call(name: &str, arguments: impl IntoIterator<Item = Expr>) -> Expr {
+    let args = arguments.into_iter().map(|it| FunctionArg::Unnamed(FunctionArgExpr::Expr(it)));
+    Expr::Function(Function {
+        name: ObjectName::from(vec![Ident::new(name)]),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList {
+            duplicate_treatment: None,
+            args: args.collect(),
+            clauses: Vec::new(),
+        }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
+fn number(value: u64) -> Expr {
+    Expr::value(Value::Number(value.to_string(), false))
+}
+
+fn expressions(arguments: &[FunctionArg]) -> Option<Vec<Expr>> {
+    let expressions = arguments.iter().map(|argument| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr.clone()),
+        _ => None,
+    });
+    expressions.collect()
+}
+
+fn is_named(name: &ObjectName, wanted: &str) -> bool {
+    name.to_string().eq_ignore_ascii_case(wanted)
+}
+
+/// The alias of a function with one column also names that column.
+fn name_column(alias: &mut TableAlias) {
+    if alias.columns.is_empty() {
+        alias.columns.push(TableAliasColumnDef { name: alias.name.clone(), data_type: None });
+    }
+}
+
+impl VisitorMut for Rewriter {
+    type Break = Infallible;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
+        let offset = match &query.limit_clause {
+            None => None,
+            Some(LimitClause::LimitOffset { limit: None, offset, .. }) => offset.clone(),
+            Some(_) => return ControlFlow::Continue(()),
+        };
+        if let Some(fetch) = query.fetch.take_if(|fetch| !fetch.with_ties && !fetch.percent) {
+            let limit = fetch.quantity.or(Some(number(1)));
+            query.limit_clause =
+                Some(LimitClause::LimitOffset { limit, offset, limit_by: Vec::new() });
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
+        if let TableFactor::Function { name, args, alias, with_ordinality, .. } = factor
+            && is_named(name, "unnest")
+            && let Some(array_exprs) = expressions(args)
+        {
+            *factor = TableFactor::UNNEST {
+                alias: alias.take(),
+                array_exprs,
+                with_offset: false,
+                with_offset_alias: None,
+                with_ordinality: *with_ordinality,
+            };
+        }
+        match factor {
+            TableFactor::UNNEST { alias: Some(alias), array_exprs, .. }
+                if array_exprs.len() == 1 =>
+            {
+                name_column(alias);
+            }
+            // DataFusion names this column `value`, which a query may use instead.
+            TableFactor::Table { name, alias: Some(alias), args: Some(_), .. }
+                if is_named(name, "generate_series")
+                    && self.columns.contains(&alias.name.value.to_lowercase())
+                    && !self.columns.contains("value") =>
+            {
+                name_column(alias);
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        match expr {
+            Expr::Cast {
+                data_type: it @ (DataType::JSON | DataType::JSONB | DataType::Uuid),
+                ..
+            } => {
+                *it = DataType::Text;
+            }
+            Expr::Cast {
+                data_type:
+                    DataType::Varchar(Some(CharacterLength::IntegerLength { length, .. }))
+                    | DataType::Char(Some(CharacterLength::IntegerLength { length, .. })),
+                ..
+            } => {
+                let length = number(*length);
+                *expr = call("left", [expr.clone(), length]);
+            }
+            Expr::BinaryOp { left, op: BinaryOperator::PGOverlap, right } => {
+                *expr = call("array_has_any", [(**left).clone(), (**right).clone()]);
+            }
+            Expr::Function(Function { name, args: FunctionArguments::List(list), .. }) => {
+                if let Some((_, own)) = FUNCTIONS.iter().find(|(known, _)| is_named(name, known)) {
+                    *name = ObjectName::from(vec![Ident::new(*own)]);
+                } else if is_named(name, "mod")
+                    && let Some(Ok([left, right])) =
+                        expressions(&list.args).map(<[Expr; 2]>::try_from)
+                {
+                    let (left, right) = (Box::new(left), Box::new(right));
+                    *expr = Expr::BinaryOp { left, op: BinaryOperator::Modulo, right };
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}
