@@ -18,8 +18,13 @@ select name similar to 'O%', name similar to 'O.*', name not similar to '(A|b)_+
 select 'a%' similar to 'a\%', 'ab' similar to 'a\%', 'a.b' similar to 'a.b', 'axb' similar to 'a.b'
 select name::varchar(2), name || id, concat(name, null, id), name ilike 'o%' from o
 select '{"a":{"b":1}}'::json->'a'->>'b', ('{"a":1}'::jsonb->>'a')::int + 1
+select (j->'n')::text, (j->'n')::float8, (j->'o')::jsonb->>'x' from (select '{"n":5,"o":{"x":1}}'::jsonb j) x
 select id from o where ok is distinct from true and id > 5
 select id from o where id < 3 and name is not distinct from null or ok
+
+-- Nulls
+select name ~ '.*', name !~ '.*', name ~* '.*' from o
+select qty not in (1, null) and qty in (2), qty in (1, null) and qty not in (null), qty in (1, null) from o
 
 -- Time
 select id from o where at - timestamptz '2026-01-01' > interval '5 days'
@@ -32,6 +37,7 @@ select extract(day from d), extract(hour from d), extract(epoch from d) from (se
 select (at - timestamptz '2026-01-01') / 2, interval '1 day' / 3, 1.5 * interval '1 day', at + qty * interval '1 hour' from o
 select day + interval '1 hour', day - qty * interval '5 minutes', day + 1, date(at) from o
 select id from o where at < '9999-12-31' and at > '0001-01-01' and at < date '9999-12-31' and at < timestamp '3000-01-01'
+select timestamp '1500-01-01', coalesce(nullif(at, at), '9999-12-31'::timestamptz) from o
 select id from o where at > '2026-01-03 12:00' and at < '2026-01-05T15:00Z' and day < '2026-02-04 12:00'::timestamp
 select id from o where date_trunc('day', at) in ('2026-01-02', '2026-01-03') or date_trunc('day', at) = date '2026-01-07'
 select id from o where at at time zone 'Asia/Tokyo' >= '2026-01-06'
@@ -68,6 +74,8 @@ select a.name from o a join o b using (id) join o c using (id) order by id desc
 select a.name from o a full join o b using (id) order by -id
 select * from o a join (select id, 1 n from o) b using (id) where id > 8 order by id
 select distinct id % 3 from o a join o b using (id) order by id % 3
+select a.id, b.id from o a left join o b on a.id = b.qty and 2 = a.id
+select a.id, b.id from o a right join o b on a.id = b.qty and b.ok where case when b.ok is not true then 2 >= a.qty end
 select qty from o except all select qty from o where id < 3
 select qty from o intersect all select qty from o where id < 3
 

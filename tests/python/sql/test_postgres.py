@@ -102,7 +102,9 @@ class Postgres(unittest.TestCase):
                 where at between '2026-01-02T00:00:00.5Z' and '2026-01-03T00:00:00Z' group by 1 order by 1""": [
                 [NEW_YEAR.timestamp() + 86400, 2.5, 1]
             ],
-            "select at, name, amount::decimal(3, 1) from sales where id in ('1')": [["2026-01-01T12:00:00Z", "n1", 1.5]],
+            "select at, name, amount::decimal(3, 1) from sales where id in ('1')": [
+                ["2026-01-01T12:00:00Z", "n1", 1.5]
+            ],
         }
         command = [os.environ["PGX"], f"postgresql://anna@127.0.0.1:{self.server.port}/keld", *expected]
         done = subprocess.run(command, capture_output=True, env={"TZ": "UTC"}, check=False, timeout=TIMEOUT_S)

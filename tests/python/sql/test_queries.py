@@ -43,6 +43,11 @@ class Queries(unittest.TestCase):
         self.assertEqual(rows(query), [(0, "2026-01-01T00:00:00.005Z", "k", "t1", 1.5)])
         self.assertEqual(rows("select _key from plain where _value is null"), [("base64:AAAABQ==",)])
 
+    def test_javas_timestamps_omit_zero_seconds(self):
+        create("minutes", [{"at": it} for it in ["2026-01-01T10:00:01Z", "2026-01-01T12:01+02:00", "2026-01-01T10:02"]])
+        found = rows("select extract(minute from at) from minutes where at < '2026-01-01 11:00'")
+        self.assertEqual(found, [(0,), (1,), (2,)])
+
     def test_columns_are_named_as_they_are_written(self):
         create("named", [{"user": {"n": 1}, "at": "2026-01-01T00:00:00Z"}])
         found = objects(

@@ -19,6 +19,7 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 
 mod array_literals;
+mod conditions;
 mod integers;
 mod intervals;
 pub(crate) mod lateral;
@@ -45,7 +46,7 @@ pub enum Semantics {
 }
 
 /// Each replaces one node of an expression, whose operands are already corrected.
-const CORRECTIONS: [fn(&Expr, &DFSchema) -> Result<Option<Expr>>; 7] = [
+const CORRECTIONS: [fn(&Expr, &DFSchema) -> Result<Option<Expr>>; 8] = [
     array_literals::correct,
     integers::correct,
     sum::correct,
@@ -53,6 +54,7 @@ const CORRECTIONS: [fn(&Expr, &DFSchema) -> Result<Option<Expr>>; 7] = [
     timestamps::correct,
     time_formats::correct,
     similar_to::correct,
+    conditions::correct,
 ];
 
 #[derive(Debug)]
@@ -64,7 +66,12 @@ pub(crate) fn install(mut state: SessionState) -> SessionState {
     state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;
     let mut planners = state.expr_planners().to_vec();
     planners.extend([Arc::new(intervals::Planner) as _, Arc::new(integers::Planner) as _]);
+    // These rules match columns by name, and so can apply a condition to the wrong side of a join.
+    // Conditions are already pushed down in the logical plan.
+    let mut physical_rules = state.physical_optimizers().to_vec();
+    physical_rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
     SessionStateBuilder::new_from_existing(state)
+        .with_physical_optimizer_rules(physical_rules)
         .with_expr_planners(planners)
         .with_analyzer_rules(vec![
             Arc::new(ResolveGroupingFunction::new()),

@@ -93,7 +93,10 @@ impl JsonColumns {
         self.truncate(rows);
         let mut parser = Jiter::new(json).with_allow_inf_nan();
         if parser.peek().ok() != Some(Peek::Object) {
-            return Err(format!("the value is not a JSON object: {}", excerpt(json)));
+            return Err(match json {
+                [] => "the value is empty, but not null".to_owned(),
+                _ => format!("the value is not a JSON object: {}", excerpt(json)),
+            });
         }
         let learned = self.shape.reset().then_some(json);
         let decoded = self

@@ -73,6 +73,25 @@ fn name_column(alias: &mut TableAlias) {
     }
 }
 
+/// Turns `->` into `->>` below a cast. A cast of JSON would be null unless the types are the same.
+fn read_json_as_text(operand: &mut Expr) {
+    match operand {
+        Expr::Nested(inner) => read_json_as_text(inner),
+        Expr::BinaryOp { op: op @ BinaryOperator::Arrow, .. } => *op = BinaryOperator::LongArrow,
+        _ => {}
+    }
+}
+
+/// Gives microseconds to a timestamp constant whose year is beyond the range of nanoseconds.
+fn fit_precision(data_type: &mut DataType, constant: &Value) {
+    if let (DataType::Timestamp(precision @ None, _), Value::SingleQuotedString(text)) =
+        (data_type, constant)
+        && text.get(..4).is_some_and(|year| !("1678"..="2261").contains(&year))
+    {
+        *precision = Some(6);
+    }
+}
+
 impl VisitorMut for Rewriter {
     type Break = Infallible;
 
@@ -123,6 +142,9 @@ impl VisitorMut for Rewriter {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        if let Expr::Cast { expr: operand, .. } = expr {
+            read_json_as_text(operand);
+        }
         match expr {
             Expr::Cast {
                 data_type: it @ (DataType::JSON | DataType::JSONB | DataType::Uuid),
@@ -138,6 +160,14 @@ impl VisitorMut for Rewriter {
             } => {
                 let length = number(*length);
                 *expr = call("left", [expr.clone(), length]);
+            }
+            Expr::Cast { expr: operand, data_type, .. } => {
+                if let Expr::Value(value) = &**operand {
+                    fit_precision(data_type, &value.value);
+                }
+            }
+            Expr::TypedString(constant) => {
+                fit_precision(&mut constant.data_type, &constant.value.value)
             }
             Expr::BinaryOp { left, op: BinaryOperator::PGOverlap, right } => {
                 *expr = call("array_has_any", [(**left).clone(), (**right).clone()]);

@@ -9,6 +9,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{Cast, Expr, cast, lit};
 
 use super::{constant_text, convert_compared};
+use crate::types::scalars::with_seconds;
 
 pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     if let Expr::Cast(Cast { expr: operand, field }) = expr
@@ -36,11 +37,4 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
             _ => None,
         }
     })
-}
-
-/// Adds the seconds to a time such as `2026-01-02 12:30` or `2026-01-02T12:30Z`.
-fn with_seconds(text: &str) -> Option<String> {
-    let (start, rest) = text.split_at_checked("2026-01-02 12:30".len())?;
-    let is_time = matches!(start.as_bytes(), [.., b' ' | b'T', _, _, b':', _, _]);
-    (is_time && !rest.starts_with(':')).then(|| format!("{start}:00{rest}"))
 }

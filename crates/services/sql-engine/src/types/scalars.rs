@@ -16,7 +16,16 @@ pub(crate) fn date(text: &str) -> Option<i32> {
 
 /// Microseconds since 1970. A time without an offset is UTC.
 pub(crate) fn timestamp(text: &str) -> Option<i64> {
-    string_to_datetime(&*ZONE, text).ok().map(|time| time.timestamp_micros())
+    let parse = |text: &str| string_to_datetime(&*ZONE, text).ok();
+    parse(text).or_else(|| parse(&with_seconds(text)?)).map(|time| time.timestamp_micros())
+}
+
+/// Adds the seconds to a time such as `2026-01-02 12:30` or `2026-01-02T12:30Z`. Java writes every
+/// whole minute like that.
+pub(crate) fn with_seconds(text: &str) -> Option<String> {
+    let (start, rest) = text.split_at_checked("2026-01-02 12:30".len())?;
+    let is_time = matches!(start.as_bytes(), [.., b' ' | b'T', _, _, b':', _, _]);
+    (is_time && !rest.starts_with(':')).then(|| format!("{start}:00{rest}"))
 }
 
 /// An integer, also if it is written as `5.0` or `1e3`.
