@@ -16,6 +16,7 @@ mod checkpoint_files;
 mod compact;
 mod flush;
 mod journaling;
+mod late_retry;
 mod load;
 mod maintenance_deadlines;
 mod manifest_entry;

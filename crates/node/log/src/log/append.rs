@@ -5,7 +5,7 @@ use super::PartitionLog;
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
 use crate::file_names::SegmentFile;
-use crate::producers::{CompletedTxn, ProducerAppend, ProducerChecks, marker_of};
+use crate::producers::{BatchMetadata, CompletedTxn, ProducerAppend, ProducerChecks, marker_of};
 use crate::segment::PendingAppend;
 use crate::txn_index::AbortedTxn;
 use bytes::Bytes;
@@ -134,7 +134,10 @@ impl PartitionLog {
             let head = Some(batch.header_bytes());
             to_write.push(Batch { header: batch.header, head, rest: &batch.payload });
         }
-        let mut info = self.append_batches(&to_write, rules, now_ms)?;
+        let mut info = match self.append_batches(&to_write, rules, now_ms) {
+            Ok(info) => info,
+            Err(error) => return self.duplicate_or(error, batches),
+        };
         if is_log_append_time {
             info.log_append_time_ms = info.max_timestamp;
         }
@@ -253,17 +256,38 @@ impl PartitionLog {
         }
         batches.iter().filter(|batch| batch.header.has_producer_id()).find_map(|batch| {
             let entry = self.producers.get(batch.header.producer_id)?;
-            let found = entry.duplicate_of(&batch.header)?;
-            Some(AppendInfo {
-                first_offset: found.first_offset(),
-                last_offset: found.last_offset,
-                max_timestamp: -1,
-                log_append_time_ms: found.timestamp,
-                log_start_offset: self.log_start,
-                bytes: 0,
-                is_duplicate: true,
-            })
+            Some(self.duplicate(entry.duplicate_of(&batch.header)?))
         })
+    }
+
+    /// Returns the result of the earlier append if a single batch was rejected as out of order but
+    /// is already in the log. Otherwise returns the rejection, `error`.
+    #[cold]
+    fn duplicate_or(
+        &mut self,
+        error: AppendError,
+        batches: &[Validated],
+    ) -> Result<AppendInfo, AppendError> {
+        if let (AppendError::OutOfOrderSequence { .. }, [batch]) = (&error, batches)
+            && !InjectedBug::RetryNotRecognized.is_injected()
+            && let Some(original) = self.find_late_retry(&batch.header)?
+        {
+            return Ok(self.duplicate(&original));
+        }
+        Err(error)
+    }
+
+    /// Builds the `AppendInfo` for a retry of the stored batch `original`.
+    fn duplicate(&self, original: &BatchMetadata) -> AppendInfo {
+        AppendInfo {
+            first_offset: original.first_offset(),
+            last_offset: original.last_offset,
+            max_timestamp: -1,
+            log_append_time_ms: original.timestamp,
+            log_start_offset: self.log_start,
+            bytes: 0,
+            is_duplicate: true,
+        }
     }
 
     fn append_batches(

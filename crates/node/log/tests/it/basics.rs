@@ -67,8 +67,8 @@ fn a_duplicate_batch_returns_the_original_offset_and_timestamp() {
     assert!(again.is_duplicate);
     assert_eq!((again.first_offset, again.log_append_time_ms), (offset(3), NOW + 3));
     assert_eq!(log.log_end_offset(), offset(6));
-    let forgotten = append_bytes(&mut log, &batch(&[b"x"], NOW, producer(0)), 0, NOW);
-    assert!(matches!(forgotten, Err(AppendError::OutOfOrderSequence { found: 0, last: 5, .. })));
+    let behind = append_bytes(&mut log, &batch(&[b"x", b"y"], NOW, producer(0)), 0, NOW);
+    assert!(matches!(behind, Err(AppendError::OutOfOrderSequence { found: 0, last: 5, .. })));
     let ahead = append_bytes(&mut log, &batch(&[b"x"], NOW, producer(7)), 0, NOW);
     assert!(matches!(ahead, Err(AppendError::OutOfOrderSequence { found: 7, last: 5, .. })));
     append_bytes(&mut log, &batch(&[b"x"], NOW, producer(6)), 0, NOW).unwrap();

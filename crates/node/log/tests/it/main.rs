@@ -14,6 +14,7 @@ mod epoch_recovery;
 mod file_descriptors;
 mod journal;
 mod kafka_fixture;
+mod late_retries;
 mod maintenance_deadlines;
 mod manifest_crash;
 mod missing_files;

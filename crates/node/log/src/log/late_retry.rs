@@ -1,0 +1,132 @@
+//! Detects the retry of a batch that is older than its producer's last five, by searching the log.
+//!
+//! The Java producer limits in-flight requests per connection, not per partition. While a batch
+//! awaits the old leader's response, the new leader can append any number of later ones. If the
+//! retry is then rejected as out of order, the producer repeats it until `delivery.timeout.ms` and
+//! reports records as failed that are in the log (KAFKA-9199).
+//!
+//! A retry is acknowledged only if its batch is found. A low sequence number alone proves nothing,
+//! because a producer's first batch in a partition may have any sequence number.
+
+use super::PartitionLog;
+use crate::error::LogError;
+use crate::producers::BatchMetadata;
+use crate::segment_scan::LOOKUP_WINDOW;
+use keld_record::{BatchHeader, TimestampType, decrement_sequence};
+use keld_types::{Offset, ProducerId};
+use std::cell::Cell;
+use std::cmp::Ordering;
+use std::ops::Range;
+
+/// The most batch headers that one search visits. The search holds the partition's lock, and each
+/// header costs at most one read of `LOOKUP_WINDOW` bytes from the page cache.
+const HEADERS_MAX: u32 = 4096;
+/// Sequence numbers wrap around, so one that is further behind than this counts as ahead.
+const SEQUENCES_BEHIND_MAX: i32 = i32::MAX / 2;
+
+impl PartitionLog {
+    /// Returns the stored batch that `retry` repeats, if it precedes its producer's recent batches.
+    /// Never waits for the disk: a page cache miss ends the search, as does any non-fatal error.
+    #[cold]
+    pub(super) fn find_late_retry(
+        &mut self,
+        retry: &BatchHeader,
+    ) -> Result<Option<BatchMetadata>, LogError> {
+        match self.nonblocking(|log| log.search_sequence(retry)) {
+            Ok(found) => {
+                Ok(found.filter(|stored| repeats(retry, stored)).as_ref().map(BatchMetadata::of))
+            }
+            Err(error) if error.is_fatal() => Err(self.note_error(error)),
+            Err(error) => {
+                tracing::debug!(partition = %self.partition, %error, "cannot search for a retry");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Finds the batch with the producer, epoch and first sequence number of `retry`. A producer's
+    /// batches are in sequence order, so this is an exponential search backwards, then a bisection.
+    fn search_sequence(&mut self, retry: &BatchHeader) -> Result<Option<BatchHeader>, LogError> {
+        let entry = self.producers.get(retry.producer_id);
+        let entry = entry.filter(|entry| entry.producer_epoch == retry.producer_epoch);
+        let Some(oldest) = entry.and_then(|entry| entry.window.as_slice().first().copied()) else {
+            return Ok(None);
+        };
+        let behind = |header: &BatchHeader| {
+            decrement_sequence(oldest.first_sequence(), header.base_sequence)
+        };
+        let wanted = behind(retry);
+        if !(1..=SEQUENCES_BEHIND_MAX).contains(&wanted) {
+            return Ok(None);
+        }
+        // The batch's base offset is in `low..high`. Each sequence number takes one offset, so the
+        // first probe finds the batch unless other producers wrote in between.
+        let mut low = self.local_start;
+        let mut high = oldest.first_offset() + (1 - i64::from(wanted));
+        let mut step = 1_i64;
+        let headers_left = Cell::new(HEADERS_MAX);
+        while low < high && headers_left.get() > 0 {
+            let probe = high + -step.min((high - low + 1) / 2);
+            step = step.saturating_mul(2);
+            let found = self.first_batch_of(retry.producer_id, probe..high, &headers_left)?;
+            let Some(stored) = found else {
+                high = probe;
+                continue;
+            };
+            let order = match stored.producer_epoch == retry.producer_epoch {
+                true => wanted.cmp(&behind(&stored)),
+                false => Ordering::Less,
+            };
+            match order {
+                Ordering::Less => low = stored.next_offset(),
+                Ordering::Equal => return Ok(Some(stored)),
+                Ordering::Greater => high = probe,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the first data batch of `producer` whose base offset is in `offsets`. Counts the
+    /// visited headers off `headers_left`, and gives up at zero.
+    fn first_batch_of(
+        &mut self,
+        producer: ProducerId,
+        offsets: Range<Offset>,
+        headers_left: &Cell<u32>,
+    ) -> Result<Option<BatchHeader>, LogError> {
+        let is_wanted = |header: &BatchHeader| {
+            header.producer_id == producer
+                && !header.is_control()
+                && offsets.contains(&header.base_offset)
+        };
+        let ends_scan = |header: &BatchHeader| {
+            headers_left.set(headers_left.get().saturating_sub(1));
+            is_wanted(header) || header.base_offset >= offsets.end || headers_left.get() == 0
+        };
+        let mut window = [0; LOOKUP_WINDOW];
+        let first = self.segments.range(..=offsets.start).next_back();
+        let mut from = first.map_or(offsets.start, |(base, _)| *base);
+        while let Some(base) = self.segments.range(from..offsets.end).next().map(|(base, _)| *base)
+        {
+            let start =
+                if base < offsets.start { self.floor_position(base, offsets.start)? } else { 0 };
+            if let Some((_, header)) = self.find_batch(base, start, &mut window, ends_scan)? {
+                return Ok(Some(header).filter(is_wanted));
+            }
+            from = base.next();
+        }
+        Ok(None)
+    }
+}
+
+/// Whether `retry` repeats `stored`, which has the same producer, epoch and first sequence number.
+///
+/// `CreateTime` timestamps expose a producer that reuses sequence numbers for new records, for
+/// example after its virtual machine was restored. Checksums can differ if the leader recompresses.
+fn repeats(retry: &BatchHeader, stored: &BatchHeader) -> bool {
+    let is_restamped = [retry, stored]
+        .iter()
+        .any(|header| header.timestamp_type() == TimestampType::LogAppendTime);
+    retry.last_sequence() == stored.last_sequence()
+        && (is_restamped || retry.max_timestamp == stored.max_timestamp)
+}
