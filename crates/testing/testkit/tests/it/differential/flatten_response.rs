@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// The response fields that identify an element of a list, so that lists can be compared regardless
 /// of order.
-const KEYS: [&str; 15] = [
+const KEYS: [&str; 16] = [
     "api_key",
     "name",
     "topic",
@@ -23,6 +23,7 @@ const KEYS: [&str; 15] = [
     "member_id",
     "key",
     "transactional_id",
+    "producer_id",
 ];
 
 /// A value parsed from Rust's pretty `Debug` output.

@@ -127,6 +127,7 @@ pub(super) fn list(name: &str, partition: i32, timestamp: i64) -> ListOffsetsReq
 
 fn keep_producer(side: &mut Side, response: &Response) {
     if let Response::InitProducerId(found) = response {
+        assert_eq!(found.error_code, ErrorCode::NONE);
         side.keep_number("producer", found.producer_id);
     }
 }
@@ -325,27 +326,27 @@ fn producing(pair: &mut Pair) {
 }
 
 fn idempotent(pair: &mut Pair) {
+    // The default transactional ID is the empty string, which both brokers reject.
+    let init = || InitProducerIdRequest {
+        transactional_id: None,
+        transaction_timeout_ms: 60_000,
+        ..InitProducerIdRequest::default()
+    };
+    let is_loading = |response: &Response| {
+        matches!(response, Response::InitProducerId(found)
+        if found.error_code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+    };
     for version in versions(ApiKey::InitProducerId) {
-        pair.ask_then(
-            "good",
-            version,
-            |_| InitProducerIdRequest {
-                transaction_timeout_ms: 60_000,
-                ..InitProducerIdRequest::default()
-            },
-            keep_producer,
-        );
+        pair.ask_patiently("good", version, |_| init(), is_loading, keep_producer);
     }
     pair.ask("known producer", 4, |side| InitProducerIdRequest {
         producer_id: side.number("producer"),
         producer_epoch: 0,
-        transaction_timeout_ms: 60_000,
-        ..InitProducerIdRequest::default()
+        ..init()
     });
     pair.ask("producer without epoch", 4, |side| InitProducerIdRequest {
         producer_id: side.number("producer"),
-        transaction_timeout_ms: 60_000,
-        ..InitProducerIdRequest::default()
+        ..init()
     });
     pair.ask("empty transactional id", 4, |_| InitProducerIdRequest {
         transactional_id: Some("".into()),
