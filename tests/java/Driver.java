@@ -259,7 +259,9 @@ public final class Driver {
                 attendants.remove(c.get("consumer").asText()).leave();
                 return null;
             case "load":
-                load = new Load(settings(), c.get("name").asText(), topic, integers(c.get("places")), c.get("per_second").asInt());
+                Properties loading = settings();
+                c.path("settings").fields().forEachRemaining(it -> loading.put(it.getKey(), it.getValue().asText()));
+                load = new Load(loading, c.get("name").asText(), topic, integers(c.get("places")), c.get("per_second").asInt());
                 return null;
             case "load_status":
                 return load.status();

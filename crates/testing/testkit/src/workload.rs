@@ -41,11 +41,34 @@ impl Workload {
         partitions: &[i32],
         per_second: u32,
     ) -> Result<Self> {
+        Self::launch(client, bootstrap, topic, partitions, json!({ "per_second": per_second }))
+    }
+
+    /// Like [`Workload::start`], for the Java producer with additional `settings`.
+    pub fn start_java(
+        bootstrap: &str,
+        topic: &str,
+        partitions: &[i32],
+        per_second: u32,
+        settings: &Value,
+    ) -> Result<Self> {
+        let load = json!({ "per_second": per_second, "settings": settings });
+        Self::launch(Client::Java, bootstrap, topic, partitions, load)
+    }
+
+    /// Starts the client and sends it the `load` command, completed with the other arguments.
+    fn launch(
+        client: Client,
+        bootstrap: &str,
+        topic: &str,
+        partitions: &[i32],
+        mut load: Value,
+    ) -> Result<Self> {
         let producer = format!("{}-{topic}-{}", client.name(), partitions.first().unwrap_or(&0));
         let mut driver = client.start(bootstrap)?;
-        let load = json!({
-            "name": producer, "topic": topic, "places": partitions, "per_second": per_second,
-        });
+        load["name"] = json!(producer);
+        load["topic"] = json!(topic);
+        load["places"] = json!(partitions);
         driver.try_call("load", load)?;
         Ok(Self { driver, producer, partitions: partitions.to_vec() })
     }

@@ -1,8 +1,9 @@
 //! Keld and Apache Kafka nodes in one cluster, with leadership moving between them under load. The
 //! replicas' logs are compared byte for byte at the end.
 
-use super::{Stage, ok, reassign, tool};
-use keld_testkit::{Broker, Client, ClusterPlan, NodePlan, Roles, TestCluster, Tools};
+use super::{RATE, Stage, ok, reassign, tool};
+use keld_testkit::{Broker, ClusterPlan, NodePlan, Roles, TestCluster, Tools, Workload};
+use serde_json::json;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const ELECT: &str = "org.apache.kafka.tools.LeaderElectionCommand";
@@ -23,7 +24,21 @@ fn joined(first: Broker, others: Broker) -> Stage {
         cluster.add_node(&NodePlan::new(others, Roles::Broker));
     }
     cluster.await_brokers(&[2, 3, 4]);
-    Stage::on(cluster).with(Client::Java)
+    with_java_producer(Stage::on(cluster))
+}
+
+/// Adds a Java producer that has one batch in flight per partition.
+///
+/// With the default of five per connection, batches to a new leader overtake one that awaits the
+/// old leader's response. After five of them, a Kafka leader rejects that batch's retries until it
+/// expires (KAFKA-9199). The Keld-only scenarios keep the default, as does librdkafka here.
+fn with_java_producer(mut stage: Stage) -> Stage {
+    let settings = json!({ "max.in.flight.requests.per.connection": 1 });
+    let (bootstrap, topic) = (stage.cluster.bootstrap(), &stage.topic);
+    let producer = Workload::start_java(&bootstrap, topic, &stage.partitions, RATE, &settings);
+    stage.producers.push(ok(producer));
+    stage.flows();
+    stage
 }
 
 /// Every broker leads every partition in turn; then each broker is stopped, and one killed.
@@ -77,7 +92,7 @@ fn kafka_brokers_join_a_keld_cluster() {
 fn rolling_migration_from_older_kafka_to_keld_and_back() {
     let _turn = turn();
     let nodes = vec![NodePlan::new(Broker::OlderKafka, Roles::Both); 3];
-    let mut stage = Stage::start(ClusterPlan::new(nodes)).with(Client::Java);
+    let mut stage = with_java_producer(Stage::start(ClusterPlan::new(nodes)));
     for broker in [Broker::Keld, Broker::OlderKafka] {
         for id in stage.cluster.ids() {
             stage.cluster.stop(id);
