@@ -41,6 +41,7 @@ select timestamp '1500-01-01', coalesce(nullif(at, at), '9999-12-31'::timestampt
 select id from o where at > '2026-01-03 12:00' and at < '2026-01-05T15:00Z' and day < '2026-02-04 12:00'::timestamp
 select id from o where date_trunc('day', at) in ('2026-01-02', '2026-01-03') or date_trunc('day', at) = date '2026-01-07'
 select id from o where at at time zone 'Asia/Tokyo' >= '2026-01-06'
+select date(at at time zone 'Asia/Tokyo'), to_char(at at time zone 'Asia/Tokyo', 'DD HH24') from o
 select to_char(at, 'FMDay, FMDD FMMonth YYYY "at" HH12:MI:SS.MS AM Q IW'), to_char(day, 'Mon yyyy-mm') from o
 select to_timestamp('2026-03-04 10:05', 'YYYY-MM-DD HH24:MI'), to_date('04/03/2026', 'DD/MM/YYYY')
 select d from generate_series(timestamptz '2026-01-01', timestamptz '2026-01-03', interval '1 day') d

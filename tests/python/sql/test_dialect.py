@@ -7,7 +7,16 @@ import unittest
 from pathlib import Path
 
 import psycopg
-from support import TIMEOUT_S, Server, assert_same_rows, create, error, eventually, rows, seeded
+from support import (
+    TIMEOUT_S,
+    Server,
+    assert_same_rows,
+    create,
+    error,
+    eventually,
+    rows,
+    seeded,
+)
 
 QUERIES = int(os.environ.get("KELD_SQL_QUERIES", "150"))
 COLUMNS = """id bigint, name text, qty bigint, price float8, big bigint, ok bool, at timestamptz, day date,

@@ -48,6 +48,13 @@ class Queries(unittest.TestCase):
         found = rows("select extract(minute from at) from minutes where at < '2026-01-01 11:00'")
         self.assertEqual(found, [(0,), (1,), (2,)])
 
+    def test_using_tells_columns_apart_by_case(self):
+        create("twins", [{"Id": 1, "id": 2, "userId": 3}])
+        query = 'select id, "Id", userid from twins a full join twins b using (id, userid) where "Id" = 1'
+        self.assertIn("Ambiguous", error(query))
+        self.assertEqual(rows(query.replace('"Id"', 'a."Id"')), [(2, 1, 3)])
+        self.assertIn("Ambiguous", error('select id from twins a join twins b using ("Id") where id = 1'))
+
     def test_columns_are_named_as_they_are_written(self):
         create("named", [{"user": {"n": 1}, "at": "2026-01-01T00:00:00Z"}])
         found = objects(

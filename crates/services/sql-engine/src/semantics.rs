@@ -45,8 +45,10 @@ pub enum Semantics {
     V2,
 }
 
-/// Each replaces one node of an expression, whose operands are already corrected.
-const CORRECTIONS: [fn(&Expr, &DFSchema) -> Result<Option<Expr>>; 8] = [
+/// Replaces one node of an expression, whose operands are already corrected.
+type Correction = fn(&Expr, &DFSchema) -> Result<Option<Expr>>;
+
+const CORRECTIONS: &[Correction] = &[
     array_literals::correct,
     integers::correct,
     sum::correct,

@@ -127,12 +127,12 @@ impl MergedColumns {
         }
     }
 
-    /// An unquoted name may not have its final case yet.
+    pub(super) fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
     fn position(&self, name: &Ident) -> Option<usize> {
-        self.columns.iter().position(|(merged, _)| match name.quote_style {
-            Some(_) => normalized(merged) == name.value,
-            None => merged.value.eq_ignore_ascii_case(&name.value),
-        })
+        self.columns.iter().position(|(merged, _)| normalized(merged) == normalized(name))
     }
 }
 

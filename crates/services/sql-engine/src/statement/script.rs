@@ -221,7 +221,8 @@ mod tests {
 
     #[test]
     fn semicolons_in_strings_and_comments_do_not_split() {
-        let sources = split("-- a;\r\nselect 'ż;''', \"b;\" ;; /* ; */\n select E'\\n'").unwrap();
+        let script = "-- a;\r\nselect 'ż;''', \"b;\" ;; /* ; */\n select E'\\n'";
+        let sources = split(script, Semantics::default()).unwrap();
         let texts: Vec<_> = sources.iter().map(|source| source.text).collect();
         assert_eq!(texts, ["select 'ż;''', \"b;\"", "select E'\\n'"]);
         assert_eq!(["a; -- b", "a ';", "a -- ;"].map(is_complete), [true, false, false]);
