@@ -49,7 +49,7 @@ _Q15 = f"""SELECT {{day}} AS bid_day, {_by_rank("count(*)", "bids")}, {_by_rank(
     {_by_rank("count(DISTINCT auction)", "auctions")} FROM bid GROUP BY {{day}}"""
 # Flink's average of integers is an integer.
 _Q17 = f"""SELECT auction, {{day}} AS bid_day, {_by_rank("count(*)", "bids")}, min(price) AS min_price,
-    max(price) AS max_price, CAST(avg(price) AS BIGINT) AS avg_price, sum(price) AS sum_price
+    max(price) AS max_price, CAST(floor(avg(price)) AS BIGINT) AS avg_price, sum(price) AS sum_price
     FROM bid GROUP BY auction, {{day}}"""
 _Q20 = """SELECT b.auction, b.bidder, b.price, b.channel, b.url, b.date_time AS bid_time, b.extra AS bid_extra,
     a.item_name, a.description, a.initial_bid, a.reserve, a.date_time AS auction_time, a.expires, a.seller,
