@@ -143,7 +143,7 @@ impl From<DataFusionError> for SqlError {
                 "DESCRIBE lists a table's columns. If the sample missed a field, declare it with \
                  CREATE TABLE, or read it as _value->>'name'",
             ),
-            // The text before the phrase calls a wrong argument a bug in DataFusion.
+            // DataFusion starts the message for a wrong argument by asking for a bug report.
             DataFusionError::Plan(_) => ErrorKind::Invalid
                 .error(&message[message.find("No function matches").unwrap_or(0)..]),
             DataFusionError::NotImplemented(text) if text.starts_with(UNPLANNED_SUBQUERY) => {

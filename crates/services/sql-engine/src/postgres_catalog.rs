@@ -47,19 +47,14 @@ pub(crate) fn install(context: &SessionContext, user: &str) -> Result<()> {
         .map_err(|error| *error)?;
     information_schema::install(context)?;
     context.register_udf(quote_ident());
-    // Connection pools call this when they take a connection back. There are no locks.
-    let nothing = Arc::new(|_: &[ColumnarValue]| Ok(ColumnarValue::Scalar("".into())));
-    context.register_udf(create_udf(
-        "pg_advisory_unlock_all",
-        Vec::new(),
-        DataType::Utf8,
-        Volatility::Stable,
-        nothing,
-    ));
     let version = format!("PostgreSQL {SERVER_VERSION} (Keld {})", env!("CARGO_PKG_VERSION"));
-    for (name, value) in
-        [("version", version.as_str()), ("session_user", user), ("current_catalog", DATABASE)]
-    {
+    for (name, value) in [
+        ("version", version.as_str()),
+        ("session_user", user),
+        ("current_catalog", DATABASE),
+        // Connection pools call this when they take a connection back. There are no locks.
+        ("pg_advisory_unlock_all", ""),
+    ] {
         let value = ScalarValue::from(value);
         let constant =
             Arc::new(move |_: &[ColumnarValue]| Ok(ColumnarValue::Scalar(value.clone())));

@@ -49,8 +49,8 @@ pub enum Statement {
     Set(String, Option<String>),
     /// `BEGIN`, `COMMIT` or `ROLLBACK`, which drivers send by themselves.
     Transaction(TransactionCommand),
-    /// `SAVEPOINT`, `RELEASE` or `UNLISTEN`, with its command tag, or `ROLLBACK TO`. A transaction
-    /// block changes nothing, so there is nothing to do.
+    /// The command tag of `SAVEPOINT`, `RELEASE`, `ROLLBACK TO` or `UNLISTEN`. A transaction block
+    /// cannot write, and there is no `LISTEN`.
     NoEffect(&'static str),
     /// `CLOSE ALL`.
     CloseAll,
@@ -125,21 +125,12 @@ pub struct CreateView {
 }
 
 impl Query {
-    /// Parses the text of one query.
-    pub fn parse(text: &str) -> Result<Self> {
-        Self::parse_with(text, Semantics::default())
-    }
-
     /// Parses the query of a view that was created with `semantics`.
     pub fn parse_view(text: &str, semantics: Semantics) -> Result<Self> {
-        Ok(Self { is_view: true, ..Self::parse_with(text, semantics)? })
-    }
-
-    fn parse_with(text: &str, semantics: Semantics) -> Result<Self> {
         if let [source] = &script::split(text, semantics)?[..]
             && let Statement::Query(query) = parse_statement(source)?
         {
-            return Ok(Self { semantics, ..query });
+            return Ok(Self { is_view: true, semantics, ..query });
         }
         Err(ErrorKind::Syntax.error("expected one query"))
     }

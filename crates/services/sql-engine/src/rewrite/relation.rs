@@ -1,9 +1,8 @@
 //! Recognizes the relations of a `FROM` clause: names, `latest()`, `TUMBLE` and `HOP`.
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Interval, TableFactor,
-};
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Interval, TableFactor};
 
+use crate::semantics::syntax::expressions;
 use crate::statement::Name;
 use crate::windows::{HOP_STARTS, OVERLAP_MAX, TUMBLE_START, interval_ms};
 use crate::{ErrorKind, Result, SqlError};
@@ -99,14 +98,6 @@ impl Window {
              FROM (SELECT *, {start} AS window_start FROM {table})"
         )
     }
-}
-
-fn expressions(arguments: &[FunctionArg]) -> Vec<Option<&Expr>> {
-    let expressions = arguments.iter().map(|argument| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
-        _ => None,
-    });
-    expressions.collect()
 }
 
 /// The first argument of a window function, and whether it is inside `latest()`.

@@ -9,7 +9,7 @@ use super::constant_text;
 pub(super) fn correct(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
     use Operator::{Eq, NotEq, RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch};
     Ok(match expr {
-        // It merges the lists of one column as sets, in which null is an ordinary value.
+        // DataFusion merges the lists of one column as sets, in which null is an ordinary value.
         Expr::InList(test) if test.list.iter().any(is_null) => {
             let unknown = lit(ScalarValue::Boolean(None));
             let values: Vec<Expr> = test.list.iter().filter(|it| !is_null(it)).cloned().collect();
@@ -21,7 +21,7 @@ pub(super) fn correct(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
                 false => known.or(unknown),
             })
         }
-        // It replaces exactly this pattern with `IS NOT NULL`.
+        // DataFusion replaces exactly this pattern with `IS NOT NULL`.
         Expr::BinaryExpr(BinaryExpr {
             left,
             op: op @ (RegexMatch | RegexIMatch | RegexNotMatch | RegexNotIMatch),
@@ -29,7 +29,8 @@ pub(super) fn correct(expr: &Expr, _schema: &DFSchema) -> Result<Option<Expr>> {
         }) if constant_text(right) == Some(".*") => {
             Some(binary_expr((**left).clone(), *op, lit(".*?")))
         }
-        // In a join it takes `2 = a AND a = 2` for a contradiction, and derives one from the other.
+        // From `2 = a` in a join, DataFusion derives `a = 2`, and then takes the two conditions for
+        // a contradiction.
         Expr::BinaryExpr(BinaryExpr { left, op: op @ (Eq | NotEq), right })
             if !left.any_column_refs() && right.any_column_refs() =>
         {

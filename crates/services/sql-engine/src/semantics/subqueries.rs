@@ -24,6 +24,7 @@ enum Position {
     Conjunct,
     /// Below an `OR`, where null still has the same effect as false.
     Disjunct,
+    /// Anywhere else, where null differs from false.
     Value,
 }
 
@@ -99,6 +100,7 @@ fn membership(test: InSubquery, position: Position) -> Result<Expr> {
         .otherwise(lit(negated))
 }
 
+/// Returns `subquery` with the operators of `extend` on top, unless it is too large to copy.
 fn copy(
     subquery: &Subquery,
     extend: impl FnOnce(LogicalPlanBuilder) -> Result<LogicalPlanBuilder>,
@@ -117,7 +119,8 @@ fn copy(
     Ok(subquery.with_plan(Arc::new(plan)))
 }
 
-/// A join has no row for an outer row without matches, and no `OFFSET` per outer row.
+/// Refuses a correlated subquery that DataFusion's join would get wrong. That join produces no
+/// aggregate for an outer row without matches, and cannot apply `OFFSET` per outer row.
 fn check_correlated(expr: &Expr) -> Result<TreeNodeRecursion> {
     let subquery = match expr {
         Expr::Exists(Exists { subquery, .. })
@@ -189,7 +192,8 @@ fn accepts_no_rows(aggregate: &Aggregate, condition: &Expr) -> Result<bool> {
     let value = simplifier.coerce(condition.data, schema).and_then(|it| simplifier.simplify(it));
     Ok(match value {
         Ok(Expr::Literal(value, _)) => value == ScalarValue::Boolean(Some(true)),
-        // A comparison of a count with an outer column may hold, but not one of a null.
+        // The condition names an outer column. A comparison with it can be true for a count, which
+        // is 0, but not for another aggregate, which is null.
         _ => aggregate.aggr_expr.iter().any(is_count),
     })
 }

@@ -54,9 +54,10 @@ fn number(value: u64) -> Expr {
     Expr::value(Value::Number(value.to_string(), false))
 }
 
-fn expressions(arguments: &[FunctionArg]) -> Option<Vec<Expr>> {
+/// The arguments of a call, with `None` for a named argument or `*`.
+pub(crate) fn expressions(arguments: &[FunctionArg]) -> Vec<Option<&Expr>> {
     let expressions = arguments.iter().map(|argument| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr.clone()),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
         _ => None,
     });
     expressions.collect()
@@ -112,7 +113,7 @@ impl VisitorMut for Rewriter {
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
         if let TableFactor::Function { name, args, alias, with_ordinality, .. } = factor
             && is_named(name, "unnest")
-            && let Some(array_exprs) = expressions(args)
+            && let Some(array_exprs) = expressions(args).into_iter().map(|it| it.cloned()).collect()
         {
             *factor = TableFactor::UNNEST {
                 alias: alias.take(),
@@ -176,10 +177,9 @@ impl VisitorMut for Rewriter {
                 if let Some((_, own)) = FUNCTIONS.iter().find(|(known, _)| is_named(name, known)) {
                     *name = ObjectName::from(vec![Ident::new(*own)]);
                 } else if is_named(name, "mod")
-                    && let Some(Ok([left, right])) =
-                        expressions(&list.args).map(<[Expr; 2]>::try_from)
+                    && let [Some(left), Some(right)] = expressions(&list.args)[..]
                 {
-                    let (left, right) = (Box::new(left), Box::new(right));
+                    let (left, right) = (Box::new(left.clone()), Box::new(right.clone()));
                     *expr = Expr::BinaryOp { left, op: BinaryOperator::Modulo, right };
                 }
             }
