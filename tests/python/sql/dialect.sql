@@ -70,6 +70,7 @@ select * from (select id, 1 a from o where id < 3) a full join (select id, 2 b f
 select * from o right join (select id + 5 as id from o) b using (id) order by id
 select id, a.id, b.id from o a full join (select id + 5 as id from o) b using (id)
 select id, a.id, b.id from o a right join (select id + 5 as id from o) b using (id) where id > 9
+select id, c.name from ((o a right join (select id + 5 as id from o) b using (id)) left join o c using (id))
 select id, count(*) from o a left join o b using (id) where id > 1 group by id order by id
 select a.name from o a join o b using (id) join o c using (id) order by id desc
 select a.name from o a full join o b using (id) order by -id

@@ -88,6 +88,10 @@ class Statements(unittest.TestCase):
         self.assertEqual(rows("select " + "abs(" * 32 + "n" + ")" * 32 + " from t"), [(1,)])
         self.assertEqual(rows(f"select n from t where n in ({', '.join(map(str, range(-5000, 5000)))})"), [(1,)])
 
+    def test_a_chain_of_full_joins_is_not_planned_in_exponential_time(self):
+        joins = " ".join(f"full join t t{n} using (n)" for n in range(24))
+        self.assertEqual(rows(f"select n from t {joins}"), [(1,)])
+
     def test_time_and_memory_have_limits(self):
         endless = "select count(*) from generate_series(1, 1000000000000) where value % 2 = 3"
         self.assertIn("timeout of 1s", error(endless, "--timeout", "1"))

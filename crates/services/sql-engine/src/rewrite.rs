@@ -162,6 +162,9 @@ impl VisitorMut for Rewriter<'_> {
 
 impl Rewriter<'_> {
     fn rewrite_relation(&self, factor: &mut TableFactor) -> Result<()> {
+        if self.semantics != Semantics::V1 {
+            using::check_nested_join(factor)?;
+        }
         if let TableFactor::Table { alias: Some(alias), .. }
         | TableFactor::Derived { alias: Some(alias), .. } = factor
         {

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::relation::Relation;
-use super::using::MergedColumns;
+use super::using::{MergedColumns, flatten_first_join};
 use super::{Rewriter, WildcardSource, alias, alias_of, normalized};
 use crate::table::Metadata;
 use crate::{ErrorKind, Result, Semantics};
@@ -17,7 +17,10 @@ use crate::{ErrorKind, Result, Semantics};
 impl Rewriter<'_> {
     pub(super) fn rewrite_select(&mut self, select: &mut Select) -> Result<()> {
         let mut sources = Vec::new();
-        let mut merged = (self.semantics != Semantics::V1).then(|| MergedColumns::new(select));
+        let mut merged = (self.semantics != Semantics::V1).then(|| {
+            select.from.iter_mut().for_each(flatten_first_join);
+            MergedColumns::new(select)
+        });
         for from in &mut select.from {
             self.add_sources(from, &mut sources, &mut merged)?;
         }

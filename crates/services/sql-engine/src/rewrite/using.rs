@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Ident, JoinConstraint, JoinOperator, ObjectName, ObjectNamePart, OrderBy,
-    OrderByKind, Query, Select, SelectItem, SetExpr, VisitMut as _, VisitorMut,
+    OrderByKind, Query, Select, SelectItem, SetExpr, TableFactor, TableWithJoins, VisitMut as _,
+    VisitorMut,
 };
 
 use super::{WildcardSource, normalized};
@@ -20,22 +21,15 @@ use crate::{ErrorKind, Result};
 pub(super) struct MergedColumns {
     /// Whether a right or full join has `USING`. Then every `USING` must become an `ON`.
     pub(super) needs_conditions: bool,
-    columns: Vec<(Ident, Expr)>,
+    /// Each name, with the columns of which it is the first that is not null.
+    columns: Vec<(Ident, Vec<Expr>)>,
     /// The depth of subqueries at which the visitor is. They have their own names.
     depth: usize,
 }
 
 impl MergedColumns {
     pub(super) fn new(select: &Select) -> Self {
-        use JoinConstraint::Using;
-        use JoinOperator::{FullOuter, Right, RightOuter};
-        let mut joins = select.from.iter().flat_map(|from| &from.joins);
-        let needs_conditions = joins.any(|join| {
-            matches!(
-                join.join_operator,
-                Right(Using(_)) | RightOuter(Using(_)) | FullOuter(Using(_))
-            )
-        });
+        let needs_conditions = select.from.iter().any(has_outer_using);
         Self { needs_conditions, ..Self::default() }
     }
 
@@ -44,7 +38,7 @@ impl MergedColumns {
     pub(super) fn add(&mut self, columns: &[ObjectName], left: &mut [WildcardSource]) {
         for name in names(columns) {
             if let (None, Some(owner)) = (self.position(name), owner(left, name)) {
-                self.columns.push((name.clone(), qualified(owner, name)));
+                self.columns.push((name.clone(), vec![qualified(owner, name)]));
             }
         }
     }
@@ -62,16 +56,16 @@ impl MergedColumns {
             let position = self.position(name);
             let left = match position {
                 Some(position) => self.columns.remove(position).1,
-                None => take_column(sides.0, name)?,
+                None => vec![take_column(sides.0, name)?],
             };
             let right = take_column(sides.1, name)?;
-            let value = match keeps {
-                (true, true) => call("coalesce", [left.clone(), right.clone()]),
-                (false, true) => right.clone(),
-                (_, false) => left.clone(),
+            let equal = binary(value(&left), BinaryOperator::Eq, right.clone());
+            let sources = match keeps {
+                (true, true) => [left, vec![right]].concat(),
+                (false, true) => vec![right],
+                (_, false) => left,
             };
-            self.columns.insert(position.unwrap_or(self.columns.len()), (name.clone(), value));
-            let equal = binary(left, BinaryOperator::Eq, right);
+            self.columns.insert(position.unwrap_or(self.columns.len()), (name.clone(), sources));
             condition = Some(match condition {
                 Some(earlier) => binary(earlier, BinaryOperator::And, equal),
                 None => equal,
@@ -82,20 +76,16 @@ impl MergedColumns {
 
     /// The first items of `*`, unless DataFusion merges the columns.
     pub(super) fn items(&self) -> impl Iterator<Item = SelectItem> {
-        self.columns
-            .iter()
-            .filter(|_| self.needs_conditions)
-            .cloned()
-            .map(|(alias, expr)| SelectItem::ExprWithAlias { expr, alias })
+        self.columns.iter().filter(|_| self.needs_conditions).map(|(name, sources)| {
+            SelectItem::ExprWithAlias { expr: value(sources), alias: name.clone() }
+        })
     }
 
     /// Replaces the unqualified names of merged columns with their values.
     pub(super) fn resolve(&mut self, select: &mut Select) {
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(Expr::Identifier(name)) = item
-                && self
-                    .position(name)
-                    .is_some_and(|it| matches!(self.columns[it].1, Expr::Function(_)))
+                && self.position(name).is_some_and(|it| self.columns[it].1.len() > 1)
             {
                 let (expr, alias) = (Expr::Identifier(name.clone()), name.clone());
                 *item = SelectItem::ExprWithAlias { expr, alias };
@@ -153,9 +143,50 @@ impl VisitorMut for MergedColumns {
         if let (Expr::Identifier(name), 0) = (&*expr, self.depth)
             && let Some(position) = self.position(name)
         {
-            *expr = self.columns[position].1.clone();
+            *expr = value(&self.columns[position].1);
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Removes the parentheses in `(a JOIN b) JOIN c` if they hide a right or full join with `USING`.
+pub(super) fn flatten_first_join(from: &mut TableWithJoins) {
+    let TableFactor::NestedJoin { table_with_joins: inner, alias: None } = &mut from.relation
+    else {
+        return;
+    };
+    flatten_first_join(inner);
+    if has_outer_using(inner) {
+        let mut inner = (**inner).clone();
+        inner.joins.append(&mut from.joins);
+        *from = inner;
+    }
+}
+
+/// Refuses a right or full join with `USING` that is still in parentheses.
+pub(super) fn check_nested_join(factor: &TableFactor) -> Result<()> {
+    match factor {
+        TableFactor::NestedJoin { table_with_joins, .. } if has_outer_using(table_with_joins) => {
+            Err(ErrorKind::Unsupported
+                .error("a right or full join with USING in parentheses must come first and have no alias")
+                .with_hint("write the condition with ON"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn has_outer_using(from: &TableWithJoins) -> bool {
+    use JoinConstraint::Using;
+    use JoinOperator::{FullOuter, Right, RightOuter};
+    let mut operators = from.joins.iter().map(|join| &join.join_operator);
+    operators.any(|it| matches!(it, Right(Using(_)) | RightOuter(Using(_)) | FullOuter(Using(_))))
+}
+
+/// The value of a merged column. Nested calls of `coalesce` would take exponential time to plan.
+fn value(sources: &[Expr]) -> Expr {
+    match sources {
+        [only] => only.clone(),
+        _ => call("coalesce", sources.iter().cloned()),
     }
 }
 
