@@ -89,6 +89,11 @@ class Postgres(unittest.TestCase):
                 ['"Web.Visits"'],
                 ["sales"],
             ],
+            """select quote_ident(table_name) as "table" from information_schema.tables
+                where quote_ident(table_schema) not in ('information_schema', 'pg_catalog') order by 1""": [
+                ['"Web.Visits"'],
+                ["sales"],
+            ],
             f"""{columns} and quote_ident(table_name) = '"Web.Visits"' and ordinal_position = 1""": [
                 ['"userId"', "bigint"]
             ],
