@@ -1,6 +1,6 @@
 //! Runs Cargo, using the same executable that started this program.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -13,8 +13,13 @@ pub(crate) fn command() -> Command {
 
 /// A Cargo command at the lowest CPU priority.
 pub(crate) fn at_lowest_priority() -> Command {
-    let mut command = cleaned(Command::new("nice"));
-    command.args(["-n", "19"]).arg(program());
+    cleaned(nice(&program()))
+}
+
+/// A command that runs `program` at the lowest CPU priority.
+pub(crate) fn nice(program: &OsStr) -> Command {
+    let mut command = Command::new("nice");
+    command.args(["-n", "19"]).arg(program);
     command
 }
 

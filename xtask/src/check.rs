@@ -1,34 +1,28 @@
-//! `cargo xtask check`: all checks that a commit must pass, apart from the tests.
+//! `cargo xtask check [STEP]...`: the checks that a commit must pass, apart from the tests.
 
 use anyhow::{bail, ensure};
 
 use crate::cargo::{self, cargo};
-use crate::{codegen, docs, imports, layers, licenses, lint, tidy};
+use crate::{codegen, docs, features, imports, layers, licenses, lint, tidy};
 
-/// Runs every step of `cargo xtask check`. It continues after a failed step, so that one run
-/// reports every problem.
+/// The steps that compile and install nothing. The default test tier begins with them.
+pub(crate) const QUICK: [&str; 8] =
+    ["tidy", "layers", "imports", "features", "licenses", "codegen", "docs", "rustfmt"];
+
+/// The steps of the extended test tier.
+pub(crate) const SLOW: [&str; 3] = ["clippy", "rustdoc", "lint"];
+
+/// Runs the named steps, or all. It continues after a failed step, so that one run reports every
+/// problem.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
-    if !arguments.is_empty() {
-        bail!("check takes no arguments, not {arguments:?}");
+    let mut names: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    if names.is_empty() {
+        names.extend(QUICK.into_iter().chain(SLOW));
     }
-    let flag = ["--check".to_owned()];
-    let steps: [(&str, &dyn Fn() -> anyhow::Result<()>); 10] = [
-        ("tidy", &tidy::run),
-        ("layers", &layers::run),
-        ("imports", &imports::run),
-        ("licenses", &licenses::run),
-        ("codegen --check", &|| codegen::run(&flag)),
-        ("docs --check", &|| docs::run(&flag)),
-        ("lint", &lint::run),
-        ("rustfmt", &|| cargo(&["fmt", "--all", "--check"])),
-        ("clippy", &|| {
-            cargo(&["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])
-        }),
-        ("rustdoc", &document_public_crates),
-    ];
+
     let mut failed = Vec::new();
-    for (name, step) in steps {
-        match step() {
+    for name in names {
+        match step(name) {
             Ok(()) => println!("ok      {name}"),
             Err(error) => {
                 println!("FAILED  {name}\n{error:#}");
@@ -36,16 +30,36 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
             }
         }
     }
-    if !failed.is_empty() {
-        bail!("failed: {}", failed.join(", "));
-    }
+    ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
     Ok(())
+}
+
+fn step(name: &str) -> anyhow::Result<()> {
+    let flag = ["--check".to_owned()];
+    match name {
+        "tidy" => tidy::run(),
+        "layers" => layers::run(),
+        "imports" => imports::run(),
+        "features" => features::run(),
+        "licenses" => licenses::run(),
+        "codegen" => codegen::run(&flag),
+        "docs" => docs::run(&flag),
+        "rustfmt" => cargo(&["fmt", "--all", "--check"]),
+        "clippy" => {
+            cargo(&["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])
+        }
+        "rustdoc" => document_public_crates(),
+        "lint" => lint::run(),
+        _ => bail!("unknown step; the steps are {}, {}", QUICK.join(", "), SLOW.join(", ")),
+    }
 }
 
 /// Builds the documentation of the SDK, and fails on warnings.
 fn document_public_crates() -> anyhow::Result<()> {
     let mut command = cargo::command();
     command.args(["doc", "--no-deps", "--quiet"]).env("RUSTDOCFLAGS", "-D warnings");
+    // Selecting `keld` gives the dependencies the features with which Clippy has checked them.
+    command.args(["--lib", "--package", "keld"]);
     for name in ["keld-client", "keld-streams", "keld-events"] {
         command.args(["--package", name]);
     }

@@ -4,7 +4,7 @@
 //! `bench/guard/baseline.tsv`. A step more than 2 % above its baseline fails. `--renew` writes the
 //! current counts as the new baselines, to be committed with the change that caused them. Counts
 //! depend on the toolchain and CPU family, which the file records. On any other they are shown but
-//! not compared.
+//! not compared, and the guard counts as skipped.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -14,6 +14,8 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use crate::test::SKIP_PREFIX;
 
 const BASELINE: &str = "bench/guard/baseline.tsv";
 
@@ -47,7 +49,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     print!("{table}");
     if of != toolchain {
         println!(
-            "not compared: the baselines were counted with {of}, these with {toolchain}\n\
+            "{SKIP_PREFIX}the baselines were counted with {of}, these with {toolchain}\n\
              counts depend on the toolchain and CPU; `cargo xtask guard --renew` on the \
              commit before a change gives baselines for this machine"
         );

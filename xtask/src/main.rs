@@ -5,6 +5,7 @@ mod cargo;
 mod check;
 mod codegen;
 mod docs;
+mod features;
 mod fuzz;
 mod guard;
 mod import_schemas;

@@ -25,7 +25,7 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 
 use crate::cargo::cargo;
-use crate::test::print_line;
+use crate::test::{SKIP_PREFIX, print_line};
 
 pub(crate) const BINARY: &str = "target/dist/keld";
 const SQL_EXECUTABLE: &str = "keld-sql";
@@ -68,11 +68,14 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     if let Some(word) = words.iter().find(|word| !is_test && !is_kind(word)) {
         bail!("unknown kind of package `{word}`: deb, rpm, image or chart; or `test` alone");
     }
+    if is_test && let Some(reason) = missing_for_test() {
+        print_line(&format!("{SKIP_PREFIX}{reason}"));
+        return Ok(());
+    }
     let is_quick = binary.is_some();
     let binary = match binary {
         Some(binary) => binary,
         None => {
-            // A separate build, so that DataFusion enables no features in `keld`'s dependencies.
             cargo(&["build", "--profile", "dist", "--package", SQL_EXECUTABLE])?;
             PathBuf::from(build()?)
         }
@@ -103,7 +106,7 @@ pub(crate) fn build() -> anyhow::Result<&'static str> {
 }
 
 /// The reason why packages cannot be tested on this machine, if any.
-pub(crate) fn missing_for_test() -> Option<&'static str> {
+fn missing_for_test() -> Option<&'static str> {
     let is_root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
     if !is_root {
         Some("mounting and installing require root")
@@ -112,16 +115,6 @@ pub(crate) fn missing_for_test() -> Option<&'static str> {
     } else {
         None
     }
-}
-
-/// Installs the extra tools that the package test needs.
-pub(crate) fn install_for_test() -> anyhow::Result<()> {
-    if missing_for_test().is_none() {
-        crate::setup::rpmbuild()?;
-        crate::setup::helm()?;
-        crate::setup::chart_python()?;
-    }
-    Ok(())
 }
 
 /// Runs `command` and returns its standard output. Fails if the command fails.

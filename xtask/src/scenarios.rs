@@ -64,7 +64,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 fn simulate() -> Result<()> {
     print_line("\n== simulations");
     let mut command = cargo::command();
-    command.args(["test", "-p", "keld-broker", "--lib", "simulation::"]);
+    command.args(["test", "-p", "keld", "-p", "keld-broker", "--lib", "simulation::"]);
     command.env("KELD_SIM_SEEDS", "500").env("KELD_SIM_LINK_SEEDS", "100");
     command.env("KELD_SIM_TIERING_SEEDS", "2000");
     let status = command.status().context("start cargo test")?;
@@ -97,7 +97,8 @@ fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
 /// selects combined or dedicated controllers.
 fn tests(filters: &[&str], layout: Option<&str>, tally: &mut ScenarioResults) -> Result<()> {
     let mut command = cargo::command();
-    command.args(["test", "-p", "keld-testkit", "-p", "keld-streams", "--no-fail-fast"]);
+    command.args(["test", "-p", "keld", "-p", "keld-testkit", "-p", "keld-streams"]);
+    command.arg("--no-fail-fast");
     command.args(["--features", "keld-testkit/spark"]);
     command.args(["--test", "it", "--"]).args(filters).arg("--show-output");
     if layout == Some("dedicated") {

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use serde_json::Value;
 
 use super::{Content, DIRECTORY, VERSION, finish, output};
-use crate::test::print_line;
+use crate::test::{SKIP_PREFIX, print_line};
 
 const CHART: &str = "packaging/chart";
 
@@ -45,7 +45,8 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
 pub(super) fn test(content: &Content<'_>) -> anyhow::Result<()> {
     let package = pack(content)?;
     let Some(helm) = crate::setup::helm()? else {
-        print_line("NOT RUN: neither helm nor micromamba, which installs it, is on the path");
+        let reason = "the chart needs helm, or micromamba to install it";
+        print_line(&format!("{SKIP_PREFIX}{reason}"));
         return Ok(());
     };
     output(Command::new(&helm).args(["lint", "--strict", CHART]))?;

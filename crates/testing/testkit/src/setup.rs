@@ -1,9 +1,9 @@
 //! Installs the suites' external dependencies into `target/test-deps`, using each project's package
 //! manager and the lock files in `tests/`.
 //!
-//! Each dependency is installed once: a stamp file holds the hash of its inputs. `cargo xtask test`
-//! installs everything while it compiles, and a file lock serializes concurrent installers. A
-//! failed installation is an error with the installer's output; nothing is skipped.
+//! Each dependency is installed once: a stamp file holds the hash of its inputs. A test installs
+//! what it needs on first use, and `cargo xtask test` installs a whole tier's while it compiles. A
+//! file lock serializes installers. A failed installation is an error with the installer's output.
 
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
@@ -21,14 +21,33 @@ pub const SHORT_LIVED: [&str; 5] = [
     "-Xlog:disable",
 ];
 
+/// `cargo xtask test` sets this variable for the default tier, in which asking for a system package
+/// is an error.
+pub const DEFAULT_TIER_VARIABLE: &str = "KELD_TEST_DEFAULT_TIER";
+
+/// The Debian packages that the extended tier installs, each after the program that it provides.
+const DEBIAN_PACKAGES: [(&str, &str); 8] = [
+    ("chromium", "chromium"),
+    ("journalctl", "systemd"),
+    ("kcat", "kcat"),
+    ("pg_ctlcluster", "postgresql"),
+    ("rpmbuild", "rpm"),
+    ("rsyslogd", "rsyslog"),
+    ("shellcheck", "shellcheck"),
+    ("valgrind", "valgrind"),
+];
+
 /// Installs all third-party programs and libraries that the tests need, reporting progress on
 /// standard error.
 pub fn all() -> Result<()> {
-    kafka_jars()?;
+    default_tier()?;
+    extended_tier()
+}
+
+/// Installs what the default test tier needs. It uses only the languages' package managers.
+pub fn default_tier() -> Result<()> {
     kafka_classes()?;
     older_server_jars()?;
-    aiven_plugin()?;
-    older_kafka_jars()?;
     java_driver()?;
     java_share_driver()?;
     java_keystores()?;
@@ -37,33 +56,53 @@ pub fn all() -> Result<()> {
     java_schemas_driver()?;
     programs()?;
     topologies()?;
+    python()?;
+    sql_python()?;
+    node_modules()?;
+    go_drivers()?;
+    rust_driver()?;
+    Ok(())
+}
+
+/// Installs what the extended test tier needs, including system packages.
+pub fn extended_tier() -> Result<()> {
+    let missing = missing_debian_packages();
+    if !missing.is_empty() {
+        install_debian(&missing)?;
+    }
+    kerberos()?;
+    promtool()?;
+    seaweedfs()?;
+    helm()?;
+
+    default_tier()?;
+    aiven_plugin()?;
     connector_jars()?;
-    debezium_jars()?;
     flink_sql()?;
     iceberg_catalog_jars()?;
     java_events()?;
-    python()?;
+    sql_jdbc()?;
     events_python()?;
     duckdb_python()?;
-    sql_python()?;
-    sql_jdbc()?;
-    rsyslog()?;
-    journalctl()?;
-    postgres()?;
-    node_modules()?;
-    oidc_provider()?;
-    go_drivers()?;
-    rust_driver()?;
-    kcat()?;
-    seaweedfs()?;
-    kerberos()?;
-    valgrind()?;
-    chromium()?;
-    promtool()?;
-    javascript_linters()?;
+    chart_python()?;
     python_linters()?;
-    shellcheck()?;
+    oidc_provider()?;
+    javascript_linters()?;
     Ok(())
+}
+
+/// Says what [`extended_tier`] will install, and where.
+pub fn system_packages_notice() -> String {
+    let system = match missing_debian_packages().join(" ") {
+        packages if packages.is_empty() => "nothing".to_owned(),
+        packages => format!("{packages} (with apt-get, which needs root)"),
+    };
+    format!(
+        "The extended tests install on this system: {system}\n\
+         They install in {}: Kerberos and promtool from Debian, SeaweedFS and Helm from \
+         conda-forge, and the Maven, PyPI, npm and Go packages that tests/ pins",
+        dependencies().display()
+    )
 }
 
 /// The `tests/` directory, which holds the sources of the test programs that wrap third-party
@@ -380,7 +419,7 @@ pub fn python_linters() -> Result<PathBuf> {
 
 /// Debian's ShellCheck.
 pub fn shellcheck() -> Result<PathBuf> {
-    debian("shellcheck", "shellcheck")
+    debian("shellcheck")
 }
 
 /// Returns the directory of the compiled Go test programs `franz`, `sarama`, `schemas` and
@@ -426,13 +465,14 @@ pub fn rust_driver() -> Result<PathBuf> {
 
 /// Debian's `kcat`, installed with apt if it is missing and the user has permission.
 pub fn kcat() -> Result<PathBuf> {
-    debian("kcat", "kcat")
+    debian("kcat")
 }
 
 /// The root of Debian's Kerberos KDC and tools, with the libraries that the system lacks. They are
 /// extracted, because installing the packages would start servers.
 pub fn kerberos() -> Result<PathBuf> {
     const PACKAGES: [&str; 4] = ["krb5-kdc", "krb5-admin-server", "krb5-user", "libgssapi-krb5-2"];
+    require_extended_tier("Kerberos")?;
     installed("kerberos", &[], |target| {
         update_debian()?;
         let mut plan = Command::new("apt-get");
@@ -451,16 +491,17 @@ pub fn kerberos() -> Result<PathBuf> {
 
 /// Debian's `rsyslogd`.
 pub fn rsyslog() -> Result<PathBuf> {
-    debian("rsyslogd", "rsyslog")
+    debian("rsyslogd")
 }
 
 /// Debian's `journalctl`.
 pub fn journalctl() -> Result<PathBuf> {
-    debian("journalctl", "systemd")
+    debian("journalctl")
 }
 
 /// The directory of PostgreSQL's binaries, which Debian keeps per release.
 pub fn postgres() -> Result<PathBuf> {
+    require_extended_tier("PostgreSQL")?;
     let found = || {
         let releases = fs::read_dir("/usr/lib/postgresql").ok()?;
         let folders = releases.filter_map(|release| Some(release.ok()?.path().join("bin")));
@@ -469,26 +510,27 @@ pub fn postgres() -> Result<PathBuf> {
     if let Some(folder) = found() {
         return Ok(folder);
     }
-    debian("pg_ctlcluster", "postgresql")?;
+    debian("pg_ctlcluster")?;
     found().context("apt installed postgresql, but its programs are missing")
 }
 
 /// Debian's Valgrind, with which `cargo xtask guard` counts instructions.
 pub fn valgrind() -> Result<PathBuf> {
-    debian("valgrind", "valgrind")
+    debian("valgrind")
 }
 
 /// Debian's Chromium, or the browser named by `KELD_TEST_BROWSER`.
 pub fn chromium() -> Result<PathBuf> {
     match std::env::var_os("KELD_TEST_BROWSER") {
         Some(path) => Ok(path.into()),
-        None => debian("chromium", "chromium"),
+        None => debian("chromium"),
     }
 }
 
 /// `promtool`, which tests Prometheus alerts. It is extracted from Debian's package, because
 /// installing the package would start a server.
 pub fn promtool() -> Result<PathBuf> {
+    require_extended_tier("promtool")?;
     let folder = installed("promtool", &[], |target| {
         update_debian()?;
         let mut download = Command::new("apt-get");
@@ -505,7 +547,7 @@ pub fn promtool() -> Result<PathBuf> {
 
 /// Debian's `rpmbuild`.
 pub fn rpmbuild() -> Result<PathBuf> {
-    debian("rpmbuild", "rpm")
+    debian("rpmbuild")
 }
 
 /// Helm from `PATH`, or else from conda-forge. Returns `None` if `micromamba` is missing too.
@@ -521,6 +563,7 @@ pub fn seaweedfs() -> Result<Option<PathBuf>> {
 /// Returns the path of the program `name` from `PATH`. If it is not there, installs the conda
 /// packages listed in `tests/<package>.txt`. Returns `None` if `micromamba` is missing too.
 fn from_path_or_conda(name: &str, package: &str) -> Result<Option<PathBuf>> {
+    require_extended_tier(name)?;
     let path = std::env::var_os("PATH").unwrap_or_default();
     let program = |name: &str| {
         std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file())
@@ -548,24 +591,52 @@ fn update_debian() -> Result<()> {
     Ok(())
 }
 
-/// Finds `program`, installing the Debian package `name` if it is missing.
-fn debian(program: &str, name: &str) -> Result<PathBuf> {
-    let folders = ["/usr/bin", "/usr/sbin"].map(|folder| Path::new(folder).join(program));
-    let found = || folders.iter().find(|path| path.is_file()).cloned();
-    if let Some(path) = found() {
+/// Fails in the default tier, which must run without system packages.
+fn require_extended_tier(program: &str) -> Result<()> {
+    if std::env::var_os(DEFAULT_TIER_VARIABLE).is_some() {
+        bail!("{program} is a system package: mark this test `extended` in xtask/test-plan.txt");
+    }
+    Ok(())
+}
+
+fn system_program(program: &str) -> Option<PathBuf> {
+    let paths = ["/usr/bin", "/usr/sbin"].map(|folder| Path::new(folder).join(program));
+    paths.into_iter().find(|path| path.is_file())
+}
+
+fn missing_debian_packages() -> Vec<&'static str> {
+    let is_missing = |program: &str| {
+        let has_own_browser = std::env::var_os("KELD_TEST_BROWSER").is_some();
+        system_program(program).is_none() && !(program == "chromium" && has_own_browser)
+    };
+    let missing = DEBIAN_PACKAGES.into_iter().filter(|(program, _)| is_missing(program));
+    missing.map(|(_, package)| package).collect()
+}
+
+fn install_debian(packages: &[&str]) -> Result<()> {
+    let names = packages.join(" ");
+    let _lock = lock_dependencies()?;
+    eprintln!("test setup: {names}");
+
+    let mut install = Command::new("apt-get");
+    install.env("DEBIAN_FRONTEND", "noninteractive").args(["install", "-y", "-qq"]);
+    install.arg("--no-install-recommends").args(packages);
+    update_debian()
+        .and_then(|()| run(&mut install))
+        .with_context(|| format!("system packages are missing: run `sudo apt-get install {names}`"))
+}
+
+/// Finds `program`, installing its package from `DEBIAN_PACKAGES` if it is missing.
+fn debian(program: &str) -> Result<PathBuf> {
+    require_extended_tier(program)?;
+    if let Some(path) = system_program(program) {
         return Ok(path);
     }
-    let _lock = lock_dependencies()?;
-    if found().is_none() {
-        eprintln!("test setup: {name}");
-        update_debian()?;
-        let mut install = Command::new("apt-get");
-        install.env("DEBIAN_FRONTEND", "noninteractive").args(["install", "-y", "-qq"]);
-        run(install.args(["--no-install-recommends", name])).with_context(|| {
-            format!("{name} is needed: install it with `apt-get install {name}`")
-        })?;
-    }
-    found().with_context(|| format!("apt installed {name}, but {program} is missing"))
+
+    let entry = DEBIAN_PACKAGES.iter().find(|(known, _)| *known == program);
+    let (_, package) = entry.with_context(|| format!("no package is listed for {program}"))?;
+    install_debian(&[package])?;
+    system_program(program).with_context(|| format!("apt installed {package}, but not {program}"))
 }
 
 /// Returns the directory `target/test-deps/<name>` of a test dependency. It first runs `install`,
@@ -638,8 +709,12 @@ fn workspace() -> PathBuf {
     above.find(|folder| folder.join("Cargo.lock").is_file()).unwrap_or(crate_folder).to_owned()
 }
 
+/// Cargo's target directory. A relative `CARGO_TARGET_DIR` starts at the workspace, although tests
+/// run in their crates' directories.
+pub fn target_directory() -> PathBuf {
+    workspace().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
 fn dependencies() -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| workspace().join("target"), PathBuf::from);
-    target.join("test-deps")
+    target_directory().join("test-deps")
 }

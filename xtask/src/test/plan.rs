@@ -1,0 +1,101 @@
+//! Reads `xtask/test-plan.txt`, which assigns tests to the extended tier and limits what runs
+//! beside them.
+
+use anyhow::{Context, Result, bail, ensure};
+
+use super::executables::Test;
+
+const FILE: &str = "xtask/test-plan.txt";
+
+/// What the plan says about one test. The file's header explains each mark.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct Marks {
+    pub(super) is_extended: bool,
+    pub(super) is_simulation: bool,
+    pub(super) is_serial: bool,
+    pub(super) is_alone: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Plan(Vec<Rule>);
+
+#[derive(Debug)]
+struct Rule {
+    mark: fn(&mut Marks),
+    package: String,
+    prefix: String,
+}
+
+impl Plan {
+    pub(super) fn read() -> Result<Self> {
+        Self::parse(&std::fs::read_to_string(FILE).with_context(|| format!("read {FILE}"))?)
+    }
+
+    fn parse(text: &str) -> Result<Self> {
+        let mut rules = Vec::new();
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let [mark, package, prefix] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+                bail!("{FILE}: `{line}` is not a mark, a crate and the start of a test name");
+            };
+            let mark: fn(&mut Marks) = match mark {
+                "extended" => |marks| marks.is_extended = true,
+                "simulation" => |marks| marks.is_simulation = true,
+                "serial" => |marks| marks.is_serial = true,
+                "alone" => |marks| marks.is_alone = true,
+                _ => bail!("{FILE}: unknown mark `{mark}`: extended, simulation, serial or alone"),
+            };
+            rules.push(Rule { mark, package: package.to_owned(), prefix: prefix.to_owned() });
+        }
+        Ok(Self(rules))
+    }
+
+    pub(super) fn marks(&self, test: &Test<'_>) -> Marks {
+        let mut marks = Marks::default();
+        for rule in self.0.iter().filter(|rule| rule.matches(test)) {
+            (rule.mark)(&mut marks);
+        }
+        marks
+    }
+
+    /// Fails if a rule matches none of `tests`, as after a rename.
+    pub(super) fn check_against(&self, tests: &[Test<'_>]) -> Result<()> {
+        let unused = self.0.iter().filter(|rule| !tests.iter().any(|test| rule.matches(test)));
+        let unused: Vec<_> =
+            unused.map(|rule| format!("{} {}", rule.package, rule.prefix)).collect();
+        ensure!(unused.is_empty(), "{FILE}: no test matches {}", unused.join(", "));
+        Ok(())
+    }
+}
+
+impl Rule {
+    fn matches(&self, test: &Test<'_>) -> bool {
+        test.executable.package == self.package && test.name.starts_with(&self.prefix)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::executables::Executable;
+    use super::*;
+
+    #[test]
+    fn marks_add_up_and_a_rule_without_a_test_is_an_error() {
+        let executable = Executable { package: "a".to_owned(), ..Executable::default() };
+        let test = |name: &str| Test { executable: &executable, name: name.to_owned() };
+        let plan = Plan::parse("# x\n\nextended a b::\nserial a b::c\nalone z b::\n").unwrap();
+
+        let both = Marks { is_extended: true, is_serial: true, ..Marks::default() };
+        assert_eq!(plan.marks(&test("b::c")), both);
+        assert_eq!(plan.marks(&test("x::b::c")), Marks::default());
+
+        let error = plan.check_against(&[test("b::c")]).unwrap_err();
+        assert_eq!(error.to_string(), "xtask/test-plan.txt: no test matches z b::");
+    }
+
+    #[test]
+    fn malformed_rules_are_refused() {
+        for text in ["extended a", "extended a b c", "slow a b"] {
+            assert!(Plan::parse(text).is_err(), "{text}");
+        }
+    }
+}

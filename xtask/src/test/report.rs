@@ -1,0 +1,184 @@
+//! The results of a test run: progress lines, a summary, and a JSON file with every duration.
+
+use std::cmp::Reverse;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+use super::job::Outcome;
+use super::panic_excerpts::PanicExcerpts;
+use super::print_line;
+use super::selection::Selection;
+use crate::setup;
+
+/// Passed tests that are quicker than this get no progress line.
+const QUIET_BELOW: Duration = Duration::from_secs(1);
+
+/// The length of the summary's list of the slowest tests.
+const SLOWEST: usize = 15;
+
+pub(super) struct Report {
+    started: Instant,
+    steps: Vec<(&'static str, Duration)>,
+    results: Vec<JobResult>,
+    panics: PanicExcerpts,
+}
+
+struct JobResult {
+    name: String,
+    duration: Duration,
+    outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Totals {
+    passed: u64,
+    failed: u64,
+    skipped: u64,
+}
+
+impl Default for Report {
+    #[expect(clippy::disallowed_methods, reason = "a person reads how long the run took")]
+    fn default() -> Self {
+        let panics = PanicExcerpts::default();
+        Self { started: Instant::now(), steps: Vec::new(), results: Vec::new(), panics }
+    }
+}
+
+impl Report {
+    /// Runs and times a step without which no test can run.
+    pub(super) fn step<T>(
+        &mut self,
+        name: &'static str,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        print_line(&format!("\n== {name}"));
+        let before = self.started.elapsed();
+        let value = work().with_context(|| format!("step failed: {name}"))?;
+        self.steps.push((name, self.started.elapsed() - before));
+        Ok(value)
+    }
+
+    pub(super) fn add(
+        &mut self,
+        progress: &str,
+        name: String,
+        duration: Duration,
+        outcome: Outcome,
+        output: &str,
+    ) {
+        let result = JobResult { name, duration, outcome };
+        if duration >= QUIET_BELOW || !matches!(result.outcome, Outcome::Passed(_)) {
+            print_line(&format!("{progress:>9}  {result}"));
+        }
+        if result.outcome == Outcome::Failed {
+            print_line(output);
+            output.lines().for_each(|line| self.panics.read(line));
+        }
+        self.results.push(result);
+    }
+
+    pub(super) fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        for result in &self.results {
+            match result.outcome {
+                Outcome::Passed(count) => totals.passed += count,
+                Outcome::Failed => totals.failed += 1,
+                Outcome::Skipped(_) => totals.skipped += 1,
+            }
+        }
+        totals
+    }
+
+    /// Prints the summary, writes the JSON file, and fails if the run has.
+    pub(super) fn finish(mut self, selection: &Selection) -> Result<()> {
+        self.results.sort_by_key(|result| Reverse(result.duration));
+        let name = if selection.is_extended { "test-extended.json" } else { "test.json" };
+        let path = setup::target_directory().join(name);
+        let results: Value = self.results.iter().map(JobResult::to_json).collect();
+        std::fs::write(&path, format!("{results:#}\n"))
+            .with_context(|| format!("write {}", path.display()))?;
+
+        print_line(&format!("\n== slowest tests; all are in {}", path.display()));
+        for result in self.results.iter().take(SLOWEST) {
+            print_line(&result.to_string());
+        }
+
+        print_line("\n== summary");
+        for (name, duration) in self.steps.iter().chain([&("total", self.started.elapsed())]) {
+            print_line(&format!("{:>6} s  {name}", duration.as_secs()));
+        }
+        self.panics.lines.iter().for_each(|line| print_line(line));
+        for result in self.results.iter().filter(|it| !matches!(it.outcome, Outcome::Passed(_))) {
+            print_line(&result.to_string());
+        }
+        print_line(&self.totals().to_string());
+
+        let is_ci = std::env::var("CI").is_ok_and(|value| !matches!(&*value, "" | "0" | "false"));
+        self.totals().check(is_ci)
+    }
+}
+
+impl Totals {
+    fn check(self, is_ci: bool) -> Result<()> {
+        ensure!(self.failed == 0, "{} failed; the summary names them", self.failed);
+        ensure!(
+            !is_ci || self.skipped == 0,
+            "CI must run every test; the summary says what is missing"
+        );
+        Ok(())
+    }
+}
+
+impl JobResult {
+    fn status(&self) -> &'static str {
+        match self.outcome {
+            Outcome::Passed(_) => "passed",
+            Outcome::Skipped(_) => "skipped",
+            Outcome::Failed => "FAILED",
+        }
+    }
+
+    fn to_json(&self) -> Value {
+        let mut result = json!({
+            "name": self.name,
+            "status": self.status().to_lowercase(),
+            "seconds": self.duration.as_secs_f64(),
+        });
+        if let Outcome::Skipped(reason) = &self.outcome {
+            result["reason"] = json!(reason);
+        }
+        result
+    }
+}
+
+impl fmt::Display for JobResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>6.1} s  {:<7}  {}", self.duration.as_secs_f64(), self.status(), self.name)?;
+        if let Outcome::Skipped(reason) = &self.outcome {
+            write!(f, ": {reason}")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Totals {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_skipped_test_fails_only_in_ci() {
+        let skipped = Totals { passed: 1, failed: 0, skipped: 1 };
+        assert!(skipped.check(false).is_ok());
+        assert!(skipped.check(true).is_err());
+        assert!(Totals { failed: 1, ..Totals::default() }.check(false).is_err());
+    }
+}
