@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::{Dev, KELD, free_port};
 
-const INSTALL_COMMAND: &str = "cargo install --path crates/tools/sql";
+const INSTALL_COMMAND: &str = "cargo install --locked --path crates/tools/sql";
 
 /// A directory with `keld` and without `keld-sql`.
 struct Installation(TempDir);

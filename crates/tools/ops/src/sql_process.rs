@@ -24,8 +24,8 @@ pub const STATEMENT_VARIABLE: &str = "KELD_SQL_STATEMENT";
 const REGISTRY_VARIABLE: &str = "KELD_SQL_REGISTRY";
 
 /// How to get the `keld-sql` executable.
-pub const INSTALL_HINT: &str = "install keld-sql with `cargo install --path crates/tools/sql`, or \
-    install a Keld package, which includes it";
+pub const INSTALL_HINT: &str = "install keld-sql with \
+    `cargo install --locked --path crates/tools/sql`, or install a Keld package, which includes it";
 
 /// A `keld-sql` child process, which is killed when this value is dropped.
 #[derive(Debug)]
