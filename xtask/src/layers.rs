@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer number. A crate may depend only on crates with a lower number.
-const LAYERS: [(&str, u8); 44] = [
+const LAYERS: [(&str, u8); 45] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -46,6 +46,7 @@ const LAYERS: [(&str, u8); 44] = [
     ("keld-tiering", 2),
     ("keld-catalog", 2),
     ("keld-pipes", 3),
+    ("keld-balancer", 3),
     ("keld-tables", 4),
     ("keld-transport", 3),
     ("keld-replication", 4),

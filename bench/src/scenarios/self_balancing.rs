@@ -9,13 +9,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use keld_balancer::{
+    Balancer, BalancerState, BalancerStatus, BrokerDisks, BrokerView, ClusterView, Observation,
+    PartitionView,
+};
 use keld_client::{Admin, Client, ClientConfig, parse_addresses};
 use keld_config::{NodeConfig, Properties};
 use keld_env::os::OsRuntime;
-use keld_ops::cluster::balancer::{
-    Balancer, BalancerState, BalancerStatus, BrokerDisks, BrokerView, ClusterView, Observation,
-    PartitionView, requests,
-};
+use keld_ops::cluster::balancer::requests;
 use keld_types::{BrokerEpoch, BrokerId, PartitionIndex, TopicName, TopicPartition};
 
 use self::paced_producer::{Load, PacedProducer};

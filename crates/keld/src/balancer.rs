@@ -6,6 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use keld_balancer::{
+    Balancer, BalancerStatus, BrokerView, ClusterView, Event, LatencyHistogram, Observation,
+    PartitionView,
+};
 use keld_broker::Node;
 use keld_client::{Admin, Client};
 use keld_config::{BalancerConfig, BalancerMode};
@@ -13,10 +17,6 @@ use keld_env::{Env, Monotonic};
 use keld_metadata::{ClusterImage, ConfigResource, PartitionRegistration};
 use keld_ops::cluster::balancer::requests::{
     self, LATENCY_REPORT, STATUS_REPORT, WATCHED_STATUS_REPORT, report_entries,
-};
-use keld_ops::cluster::balancer::{
-    self, Balancer, BalancerStatus, BrokerView, ClusterView, Event, LatencyHistogram, Observation,
-    PartitionView,
 };
 use keld_ops::cluster::drained_and_demoted::BrokerMarks;
 use keld_types::{BrokerId, Offset, TopicPartition};
@@ -94,7 +94,7 @@ impl NodeBalancer {
     pub(crate) fn metrics(&self) -> String {
         let node = self.node.upgrade();
         let node = node.filter(|node| is_elected(node, &node.image()));
-        node.map_or_else(String::new, |node| balancer::metrics(&self.status(&node)))
+        node.map_or_else(String::new, |node| keld_balancer::metrics(&self.status(&node)))
     }
 
     fn slot(&self) -> MutexGuard<'_, Option<Arc<BalancerStatus>>> {

@@ -6,10 +6,11 @@ pub mod drained_and_demoted;
 mod execute_reassignment;
 pub mod health;
 pub mod info;
-mod placement_plan;
-mod planned_change;
+mod planner_input;
 pub mod reassignments;
 pub mod replication_factor;
 mod state_snapshot;
+
+use keld_balancer::{placement_plan, planned_change};
 
 pub use self::execute_reassignment::ExecutionReport;

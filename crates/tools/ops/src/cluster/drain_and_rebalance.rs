@@ -213,7 +213,7 @@ impl ReassignmentPlan {
         snapshot.check_for_planning()?;
         let live = snapshot.brokers.iter().filter(|(_, broker)| !broker.is_fenced);
         let plan = Self {
-            layout: Layout::of(&snapshot),
+            layout: super::planner_input::layout(&snapshot),
             live: live.map(|(id, _)| *id).collect(),
             leaders: Vec::new(),
             moves: Vec::new(),

@@ -1,4 +1,4 @@
-//! Self-balancing on real clusters. `crates/tools/ops/src/cluster/balancer/tests.rs` covers its
+//! Self-balancing on real clusters. `crates/services/balancer/src/tests.rs` covers its
 //! decisions over longer times.
 
 use super::{RATE, Stage, create, ok, share};

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use keld_balancer::{BalancerState, BalancerStatus};
 use keld_client::Admin;
 use keld_types::BrokerId;
 
 use super::requests;
-use super::status::{BalancerState, BalancerStatus};
 use crate::cluster::execute_reassignment::ExecutionReport;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 

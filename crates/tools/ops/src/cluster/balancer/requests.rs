@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use keld_balancer::{BalancerStatus, BrokerDisks, Decision, LatencyHistogram, RecordedMoves};
 use keld_client::{
     Admin, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, Election,
 };
@@ -13,13 +14,8 @@ use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::control_loop::{Decision, RecordedMoves};
-use super::observation::BrokerDisks;
-use super::status::BalancerStatus;
-use super::throttle::LatencyHistogram;
 use crate::cluster::drained_and_demoted::alter_defaults;
-use crate::cluster::placement_plan::Space;
-use crate::cluster::state_snapshot;
+use crate::cluster::{planner_input, state_snapshot};
 use crate::command_error::Failure;
 use crate::diagnostics;
 use crate::kafka_error_messages::kafka_message;
@@ -132,7 +128,7 @@ fn disks(directories: &[DescribeLogDirsResult]) -> BrokerDisks {
     let replicas = directories.iter().flat_map(state_snapshot::replicas);
     BrokerDisks {
         takes_replicas: directories.iter().any(state_snapshot::takes_replicas),
-        space: Space::of(directories),
+        space: planner_input::space(directories),
         sizes: replicas
             .map(|(name, replica)| (name, u64::try_from(replica.partition_size).unwrap_or(0)))
             .collect(),

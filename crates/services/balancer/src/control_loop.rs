@@ -13,8 +13,8 @@ use super::partition_history::{Measured, PartitionHistory};
 use super::stability::{Hold, MEMORY_PERIODS, Stability, left, remaining};
 use super::status::{BalancerState, BalancerStatus, BrokerLoad, FinishedMove, mode_name};
 use super::throttle::AdaptiveThrottle;
-use crate::cluster::placement_plan::{self, Assignment, Goal, Layout, Move, Policy, Rebalance};
-use crate::cluster::planned_change::PlannedChange;
+use crate::placement_plan::{self, Assignment, Goal, Layout, Move, Policy, Rebalance};
+use crate::planned_change::PlannedChange;
 use crate::text_formatting::{human_bytes, plural};
 
 /// A difference in traffic between brokers is worth a move only if it adds up to

@@ -7,11 +7,11 @@ use std::time::Duration;
 use keld_config::{BalancerConfig, BalancerMode, IncomingReplica};
 use keld_types::{BrokerEpoch, BrokerId, PartitionIndex, TopicName, TopicPartition};
 
-use crate::cluster::balancer::{
+use crate::planned_change::PlannedChange;
+use crate::{
     Balancer, BalancerStatus, BrokerDisks, BrokerView, ClusterView, Decision, Event,
     LatencyHistogram, Observation, PartitionView,
 };
-use crate::cluster::planned_change::PlannedChange;
 
 pub(super) const MIB: u64 = 1 << 20;
 pub(super) const GIB: u64 = 1 << 30;

@@ -1,7 +1,7 @@
 //! The balancer's metrics, in the Prometheus text format.
 
 use super::status::{BalancerState, BalancerStatus};
-use crate::cluster::placement_plan::Goal;
+use crate::placement_plan::Goal;
 
 const STATES: [BalancerState; 8] = [
     BalancerState::Off,

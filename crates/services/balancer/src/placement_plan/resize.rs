@@ -9,21 +9,30 @@ use super::{Assignment, Layout, Loads, Move};
 
 /// Why a topic cannot get a replication factor.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(in crate::cluster) enum ResizeError {
+pub enum ResizeError {
+    /// Fewer brokers are eligible than the replication factor needs.
     #[error("only {brokers} of the brokers can hold a replica of {partition}")]
-    TooFewBrokers { partition: TopicPartition, brokers: usize },
+    TooFewBrokers {
+        /// The first partition that cannot be placed.
+        partition: TopicPartition,
+        /// The number of brokers that can hold it.
+        brokers: usize,
+    },
+    /// A partition has no leader to copy from.
     #[error("partition {0} has no leader")]
     Offline(TopicPartition),
+    /// Too few replicas are in sync to remove any.
     #[error("only {in_sync} of the replicas of {partition} are in sync")]
-    OutOfSync { partition: TopicPartition, in_sync: usize },
+    OutOfSync {
+        /// The first such partition.
+        partition: TopicPartition,
+        /// The size of its ISR.
+        in_sync: usize,
+    },
 }
 
 /// Plans to give every partition of `topic` `factor` replicas, in as many racks as possible.
-pub(in crate::cluster) fn resize(
-    layout: &Layout,
-    topic: &TopicName,
-    factor: usize,
-) -> Result<Vec<Move>, ResizeError> {
+pub fn resize(layout: &Layout, topic: &TopicName, factor: usize) -> Result<Vec<Move>, ResizeError> {
     let mut loads = Loads::of(layout);
     let mut moves = Vec::new();
     for (name, placed) in layout.partitions.iter().filter(|(name, _)| name.topic == *topic) {

@@ -27,7 +27,8 @@ pub struct PlannedChange {
 }
 
 impl PlannedChange {
-    pub(super) fn of(change: &Move) -> Self {
+    /// Describes a planned move.
+    pub fn of(change: &Move) -> Self {
         let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
         let mut reasons: Vec<String> = change.reasons.iter().map(ToString::to_string).collect();
         reasons.dedup();

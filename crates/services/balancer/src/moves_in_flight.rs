@@ -15,8 +15,8 @@ use keld_config::IncomingReplica;
 use keld_types::{BrokerId, TopicPartition};
 
 use super::observation::{ClusterView, Observation, PartitionView};
-use crate::cluster::placement_plan::{Move, Reason};
-use crate::cluster::planned_change::PlannedChange;
+use crate::placement_plan::{Move, Reason};
+use crate::planned_change::PlannedChange;
 
 /// The time for a requested reassignment to appear in the metadata.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(30);

@@ -53,7 +53,8 @@ impl Goal {
 
 /// Why a plan changes a partition. Its `Display` form is the explanation for the user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cluster) enum Reason {
+#[expect(missing_docs, reason = "`Display` explains each variant and its fields")]
+pub enum Reason {
     SharedRack {
         from: BrokerId,
         to: BrokerId,
@@ -105,7 +106,8 @@ impl Reason {
         }
     }
 
-    pub(in crate::cluster) fn goal(self) -> Goal {
+    /// The goal that this reason serves.
+    pub fn goal(self) -> Goal {
         match self {
             Self::SharedRack { .. } => Goal::Racks,
             Self::Dead(_) => Goal::LostReplica,

@@ -7,8 +7,8 @@ use keld_config::BalancerMode;
 use keld_types::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::placement_plan::{Goal, HotPartition, Obstacle};
-use crate::cluster::planned_change::PlannedChange;
+use crate::placement_plan::{Goal, HotPartition, Obstacle};
+use crate::planned_change::PlannedChange;
 
 /// The state of the balancer's control loop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

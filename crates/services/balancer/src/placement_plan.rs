@@ -21,13 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keld_types::{BrokerId, TopicPartition};
-use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-pub(super) use self::balance::{Rebalance, rebalance};
-pub(super) use self::reason::Reason;
+pub use self::balance::{Rebalance, rebalance};
+pub use self::reason::Reason;
 pub use self::reason::{Goal, HotPartition, Obstacle};
-pub(super) use self::resize::{ResizeError, resize};
-use super::state_snapshot::{self, ClusterSnapshot};
+pub use self::resize::{ResizeError, resize};
 
 /// The upper limit, in bytes, of the disk space that a rebalance plan keeps free on a broker. Below
 /// this limit, the plan keeps a tenth of the broker's capacity free.
@@ -36,59 +34,55 @@ const RESERVE_MAX: u64 = 1 << 30;
 /// A partition's replica assignment. For a partition that is being reassigned, it is the target
 /// assignment.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Assignment {
-    pub(super) replicas: Vec<BrokerId>,
-    pub(super) leader: Option<BrokerId>,
-    pub(super) in_sync: Vec<BrokerId>,
+pub struct Assignment {
+    /// The replicas, the preferred leader first.
+    pub replicas: Vec<BrokerId>,
+    /// The leader, if there is one.
+    pub leader: Option<BrokerId>,
+    /// The in-sync replicas.
+    pub in_sync: Vec<BrokerId>,
     /// The size of one replica of the partition, in bytes.
-    pub(super) bytes: u64,
+    pub bytes: u64,
     /// The rate at which producers write to the partition, in bytes per second. 0 if it is unknown.
-    pub(super) traffic: u64,
+    pub traffic: u64,
 }
 
 /// The total and the free disk space of a broker's usable log directories, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Space {
-    pub(super) total: u64,
-    pub(super) usable: u64,
+pub struct Space {
+    /// The capacity of the volumes.
+    pub total: u64,
+    /// The free space on the volumes.
+    pub usable: u64,
 }
 
 impl Space {
-    /// Sums the total and the free disk space of a broker's log directories, except failed and
-    /// cordoned ones. Returns `None` if the broker does not report their sizes.
-    pub(super) fn of(directories: &[DescribeLogDirsResult]) -> Option<Self> {
-        let mut space = Self { total: 0, usable: 0 };
-        for directory in directories.iter().filter(|it| state_snapshot::takes_replicas(it)) {
-            space.total = space.total.saturating_add(directory.total_bytes.try_into().ok()?);
-            space.usable = space.usable.saturating_add(directory.usable_bytes.try_into().ok()?);
-        }
-        Some(space)
-    }
-
     /// Returns how many bytes a rebalance plan may copy to the broker: its free disk space minus a
     /// reserve.
-    pub(super) fn room(self) -> u64 {
+    pub fn room(self) -> u64 {
         self.usable.saturating_sub((self.total / 10).min(RESERVE_MAX))
     }
 }
 
 /// The thresholds of a rebalance, and the brokers and partitions that it treats specially.
 #[derive(Clone, Debug)]
-pub(super) struct Policy {
+pub struct Policy {
     /// How far a broker's load may deviate from an even share, in percent, before the planner
     /// starts to even it out.
-    pub(super) tolerance_percent: u8,
+    pub tolerance_percent: u8,
     /// A difference in disk use between brokers below this many bytes is never worth a partition
     /// move.
-    pub(super) bytes_min: u64,
+    pub bytes_min: u64,
     /// A traffic difference between brokers below this many bytes per second is never worth a
     /// partition move.
-    pub(super) traffic_min: u64,
-    pub(super) dead: BTreeSet<BrokerId>,
-    pub(super) drained: BTreeSet<BrokerId>,
+    pub traffic_min: u64,
+    /// Brokers that have been down for so long that their replicas are rebuilt elsewhere.
+    pub dead: BTreeSet<BrokerId>,
+    /// Brokers that must hold no replicas.
+    pub drained: BTreeSet<BrokerId>,
     /// Partitions that must not be moved merely to even out load. They may still move to leave a
     /// dead or drained broker, or to restore rack diversity.
-    pub(super) resting: BTreeSet<TopicPartition>,
+    pub resting: BTreeSet<TopicPartition>,
 }
 
 /// The policy of a manual rebalance, which evens out clusters of any size.
@@ -119,46 +113,51 @@ impl Policy {
 /// The brokers and replica assignments of a cluster, from which partition reassignments are
 /// planned.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Layout {
+pub struct Layout {
     /// Each registered broker's rack.
-    pub(super) racks: BTreeMap<BrokerId, Option<String>>,
+    pub racks: BTreeMap<BrokerId, Option<String>>,
     /// Brokers that are eligible for new replicas.
-    pub(super) eligible: BTreeSet<BrokerId>,
+    pub eligible: BTreeSet<BrokerId>,
     /// The total and free disk space of each broker that reports it.
-    pub(super) space: BTreeMap<BrokerId, Space>,
-    pub(super) partitions: BTreeMap<TopicPartition, Assignment>,
+    pub space: BTreeMap<BrokerId, Space>,
+    /// Each partition's assignment.
+    pub partitions: BTreeMap<TopicPartition, Assignment>,
 }
 
 /// A change of one partition's replicas or of their order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Move {
-    pub(super) partition: TopicPartition,
-    pub(super) from: Vec<BrokerId>,
-    pub(super) to: Vec<BrokerId>,
+pub struct Move {
+    /// The partition to reassign.
+    pub partition: TopicPartition,
+    /// The replicas before the move.
+    pub from: Vec<BrokerId>,
+    /// The replicas after the move, the preferred leader first.
+    pub to: Vec<BrokerId>,
     /// The size of one replica of the moved partition, in bytes.
-    pub(super) bytes: u64,
+    pub bytes: u64,
     /// The reasons for this partition move, one for each change that the planner made to the
     /// partition.
-    pub(super) reasons: Vec<Reason>,
+    pub reasons: Vec<Reason>,
 }
 
 impl Move {
     /// The most important of the goals that the move serves.
-    pub(super) fn goal(&self) -> Goal {
+    pub fn goal(&self) -> Goal {
         self.reasons.iter().map(|reason| reason.goal()).min().unwrap_or(Goal::Unknown)
     }
 
-    pub(super) fn serves(&self, goal: Goal) -> bool {
+    /// Whether any reason for the move serves `goal`.
+    pub fn serves(&self, goal: Goal) -> bool {
         self.reasons.iter().any(|reason| reason.goal() == goal)
     }
 
     /// Returns the brokers that gain a replica of the partition through this move.
-    pub(super) fn added(&self) -> impl Iterator<Item = BrokerId> {
+    pub fn added(&self) -> impl Iterator<Item = BrokerId> {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
     }
 
     /// Returns the total number of bytes that this reassignment copies to new replicas.
-    pub(super) fn bytes_copied(&self) -> u64 {
+    pub fn bytes_copied(&self) -> u64 {
         self.bytes.saturating_mul(u64::try_from(self.added().count()).unwrap_or(u64::MAX))
     }
 }
@@ -168,48 +167,15 @@ impl Move {
 #[error(
     "partition {partition} has replication factor {replicas}, but only {brokers} of the other brokers can take a replica"
 )]
-pub(super) struct TooFewBrokers {
+pub struct TooFewBrokers {
     partition: TopicPartition,
     replicas: usize,
     brokers: usize,
 }
 
 impl Layout {
-    /// Builds the cluster's replica layout as it will be once the ongoing reassignments complete.
-    pub(super) fn of(snapshot: &ClusterSnapshot) -> Self {
-        let sizes = snapshot.sizes();
-        let racks = snapshot.brokers.iter().map(|(id, broker)| (*id, broker.rack.clone()));
-        let mut layout = Self {
-            racks: racks.collect(),
-            eligible: snapshot.eligible(),
-            space: (snapshot.directories.iter())
-                .filter_map(|(id, found)| Some((*id, Space::of(found.as_ref().ok()?)?)))
-                .collect(),
-            partitions: BTreeMap::new(),
-        };
-        for topic in snapshot.topics.values() {
-            for found in &topic.partitions {
-                let name = TopicPartition::new(topic.name.clone(), found.index);
-                let size = |id: &BrokerId| sizes.get(&(name.clone(), *id)).copied();
-                let bytes = found.leader.as_ref().and_then(size);
-                let bytes = bytes.or_else(|| found.replicas.iter().filter_map(size).max());
-                let moving = snapshot.reassignment(&name);
-                let placed = Assignment {
-                    replicas: moving
-                        .map_or_else(|| found.replicas.clone(), |moving| moving.target()),
-                    leader: found.leader,
-                    in_sync: found.isr.clone(),
-                    bytes: bytes.unwrap_or(0),
-                    traffic: 0,
-                };
-                layout.partitions.insert(name, placed);
-            }
-        }
-        layout
-    }
-
     /// Returns the cluster's replica layout as it will be once the reassignments `moves` are done.
-    pub(super) fn after(&self, moves: &[Move]) -> Self {
+    pub fn after(&self, moves: &[Move]) -> Self {
         let mut layout = self.clone();
         for change in moves {
             if let Some(placed) = layout.partitions.get_mut(&change.partition) {
@@ -221,7 +187,7 @@ impl Layout {
 
     /// The number of distinct racks among `replicas`. A broker without a rack counts as its own
     /// rack.
-    pub(super) fn spread(&self, replicas: &[BrokerId]) -> usize {
+    pub fn spread(&self, replicas: &[BrokerId]) -> usize {
         let rack = |id: &BrokerId| match self.racks.get(id) {
             Some(Some(rack)) => Ok(rack.as_str()),
             Some(None) | None => Err(*id),
@@ -298,7 +264,7 @@ impl Loads {
 
 /// Plans the reassignments that move every replica off the broker `node`, the largest replica
 /// first.
-pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers> {
+pub fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers> {
     let mut loads = Loads::of(layout);
     let eligible: Vec<BrokerId> =
         layout.eligible.iter().copied().filter(|id| *id != node).collect();
@@ -343,7 +309,7 @@ pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFew
 /// Plans to take partition leadership away from the broker `node`. It goes to the end of the
 /// replica list of each partition for which it is the current or preferred leader. Partitions
 /// without another eligible in-sync replica are skipped.
-pub(super) fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
+pub fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
     let mut loads = Loads::of(layout);
     let mut moves = Vec::new();
     for (name, placed) in &layout.partitions {
@@ -381,7 +347,7 @@ fn put_first(replicas: &mut Vec<BrokerId>, fits: impl Fn(BrokerId) -> bool, load
 }
 
 /// Estimates the copy time if each broker sends and receives at most `rate` bytes per second.
-pub(super) fn estimate(moves: &[Move], layout: &Layout, rate: u64) -> Duration {
+pub fn estimate(moves: &[Move], layout: &Layout, rate: u64) -> Duration {
     let mut received: BTreeMap<BrokerId, u64> = BTreeMap::new();
     let mut sent: BTreeMap<BrokerId, u64> = BTreeMap::new();
     for change in moves {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use keld_types::{BrokerEpoch, BrokerId, TopicId, TopicPartition};
 
 use super::throttle::LatencyHistogram;
-use crate::cluster::placement_plan::Space;
+use crate::placement_plan::Space;
 
 /// The state of the cluster, as the input to one step of the balancer's control loop.
 #[derive(Clone, Debug)]
@@ -68,10 +68,11 @@ pub struct PartitionView {
 pub struct BrokerDisks {
     /// Whether the broker can receive replicas: at least one of its log directories is neither
     /// failed nor cordoned.
-    pub(super) takes_replicas: bool,
-    pub(super) space: Option<Space>,
+    pub takes_replicas: bool,
+    /// The space of the directories that can receive replicas, if the broker reports it.
+    pub space: Option<Space>,
     /// The size of each replica, in bytes.
-    pub(super) sizes: BTreeMap<TopicPartition, u64>,
+    pub sizes: BTreeMap<TopicPartition, u64>,
 }
 
 impl BrokerDisks {

@@ -36,16 +36,18 @@ const HOT_MAX: usize = 20;
 
 /// The result of planning a rebalance.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cluster) struct Rebalance {
+pub struct Rebalance {
     /// The planned moves: leader changes first, then replica moves, ordered by the priority of the
     /// balancing goal that they serve.
-    pub(in crate::cluster) moves: Vec<Move>,
-    pub(in crate::cluster) obstacles: Vec<Obstacle>,
-    pub(in crate::cluster) hot: Vec<HotPartition>,
+    pub moves: Vec<Move>,
+    /// The goals that no move can reach.
+    pub obstacles: Vec<Obstacle>,
+    /// The partitions that receive too much traffic for any broker.
+    pub hot: Vec<HotPartition>,
 }
 
 /// Plans the moves that repair and balance the cluster. There are none if it is balanced enough.
-pub(in crate::cluster) fn rebalance(layout: &Layout, policy: &Policy) -> Rebalance {
+pub fn rebalance(layout: &Layout, policy: &Policy) -> Rebalance {
     let mut draft = Draft::new(layout, policy);
     let mut obstacles = repair(&mut draft, policy);
     draft.set_targets();
