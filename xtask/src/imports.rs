@@ -20,11 +20,7 @@ use regex::Regex;
 const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 
 /// Accepted import cycles: the crate, the modules and the reason.
-const KNOWN: [(&str, &[&str], &str); 1] = [(
-    "replication",
-    &["follower_progress", "fsync_batching", "partition", "partition_state", "replication_context"],
-    "the committer and the sender of ISR changes hold the partition and call back into it",
-)];
+const KNOWN: [(&str, &[&str], &str); 0] = [];
 
 /// The required dependency order of the broker crate's modules: each may use only those listed
 /// before it.

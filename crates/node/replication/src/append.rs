@@ -5,7 +5,7 @@
 //! it, the high watermark stays below the append until a group commit round has synced it.
 
 use crate::error::PartitionError;
-use crate::fsync_batching::{CommitDemand, Committer, PreparedFlush, RoundPlan};
+use crate::fsync_batching::{CommitDemand, Committer, Participant, PreparedFlush, RoundPlan};
 use crate::partition::{AckPolicy, Partition, Settings};
 use crate::partition_state::{CommitSlot, Role, State};
 use keld_env::Monotonic;
@@ -206,7 +206,7 @@ impl Partition {
         drop(state);
         woken.into_iter().for_each(Waker::wake);
         if let Some((committer, is_new)) = submission {
-            committer.submit(is_new.then(|| Arc::clone(self)), demand);
+            committer.submit(is_new.then(|| Arc::clone(self) as Arc<dyn Participant>), demand);
         }
     }
 
@@ -232,10 +232,10 @@ impl Partition {
             committer.submit(Some(this), CommitDemand { appends: 1, bytes: 0, is_awaited: true });
         }
     }
+}
 
-    /// Adds this partition's log to a group commit round. Returns `None` if there is nothing to
-    /// sync.
-    pub(crate) fn prepare_commit(&self, round: &mut RoundPlan<'_>) -> Option<PreparedFlush> {
+impl Participant for Partition {
+    fn prepare_commit(&self, round: &mut RoundPlan<'_>) -> Option<PreparedFlush> {
         let mut state = self.state();
         if !state.committer.as_ref().is_some_and(|own| Arc::ptr_eq(own, round.committer)) {
             // The replica moved to another log directory and was submitted there.
@@ -269,12 +269,7 @@ impl Partition {
     /// Applies the result of this partition's disk sync and advances the high watermark. Adds the
     /// wakers of waiting requests to `woken`; the caller wakes them when all partitions of the
     /// group commit round are complete.
-    pub(crate) fn complete_commit(
-        &self,
-        outcome: FlushOutcome,
-        now_ms: i64,
-        woken: &mut Vec<Waker>,
-    ) {
+    fn complete_commit(&self, outcome: FlushOutcome, now_ms: i64, woken: &mut Vec<Waker>) {
         let mut state = self.state();
         let again = state.is_submitted;
         let is_here = |log: &PartitionLog| log.log_dir() == outcome.log_dir();

@@ -26,7 +26,6 @@ mod linger;
 mod segment_syncs;
 mod write_cost;
 
-use crate::partition::Partition;
 use journal_routing::{CommitterRole, SharedJournal};
 use keld_env::{Env, Monotonic, Volume, Wakeup};
 use keld_log::{
@@ -44,6 +43,15 @@ use std::time::Duration;
 /// sync also starts once `LAZY_BYTES` bytes have been appended.
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
+
+/// A partition as a group commit round sees it.
+pub(crate) trait Participant: Send + Sync + std::fmt::Debug {
+    /// Adds the partition's log to a round. Returns `None` if there is nothing to sync.
+    fn prepare_commit(&self, round: &mut RoundPlan<'_>) -> Option<PreparedFlush>;
+
+    /// Applies the result of the log's sync, and adds the wakers of waiting requests to `woken`.
+    fn complete_commit(&self, outcome: FlushOutcome, now_ms: i64, woken: &mut Vec<Waker>);
+}
 
 /// A node's group committers, by log directory. Each syncs the appends of its directory's
 /// partitions to disk in shared rounds.
@@ -76,7 +84,7 @@ pub(crate) struct Committer {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: Vec<Arc<Partition>>,
+    waiting: Vec<Arc<dyn Participant>>,
     /// The number and size of the appends that are queued for the next group commit round.
     demand: CommitDemand,
     /// The number of appends expected in the next group commit round: those of the last round plus
@@ -221,7 +229,7 @@ impl Committer {
     /// partition if it is already queued.
     pub(crate) fn submit(
         self: &Arc<Self>,
-        partition: Option<Arc<Partition>>,
+        partition: Option<Arc<dyn Participant>>,
         demand: CommitDemand,
     ) {
         let mut queue = locked(&self.queue);
@@ -382,7 +390,7 @@ impl Committer {
     /// the requests that waited for the syncs.
     fn complete(
         &self,
-        outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
+        outcomes: Vec<(Arc<dyn Participant>, FlushOutcome)>,
         appends: usize,
         begun: Monotonic,
     ) {

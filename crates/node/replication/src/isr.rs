@@ -10,6 +10,8 @@
 
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch};
 use keld_types::{PartitionIndex, TopicId};
+use std::fmt::Debug;
+use std::sync::Arc;
 
 /// Whether an ISR change adds or removes replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,6 +57,19 @@ pub enum IsrOutcome {
     Settled,
     /// The leader must send the same ISR change to the controller again.
     Retry,
+}
+
+/// The leader that proposed an ISR change, as the sender of the change sees it.
+pub trait IsrProposer: Send + Sync + Debug {
+    /// The change of the ISR that is in flight.
+    fn pending_isr_change(&self) -> Option<Arc<IsrChange>>;
+
+    /// Applies the controller's response to `change`.
+    fn finish_isr_change(
+        &self,
+        change: &Arc<IsrChange>,
+        result: Result<AlterPartitionResult, ErrorCode>,
+    ) -> IsrOutcome;
 }
 
 /// How the leader handles an AlterPartition error.

@@ -4,7 +4,9 @@ use crate::delayed_fetch::ObservedState;
 use crate::error::PartitionError;
 use crate::fetch_session_notifier::SessionNotifier;
 use crate::follower_progress::{FollowerFetch, RemoteReplica};
-use crate::isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
+use crate::isr::{
+    AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome, IsrProposer,
+};
 use crate::partition::Partition;
 use crate::partition_state::{CommitSlot, Role, State, take_reached};
 use crate::read::{Blocking, Read, ReadRequest, ServedBy};
@@ -161,7 +163,7 @@ impl Partition {
     /// Applies the result of an ISR change. Ignores a result for any change but the pending one,
     /// which happens when a metadata update arrived first.
     pub fn finish_isr_change(
-        self: &Arc<Self>,
+        &self,
         change: &Arc<IsrChange>,
         result: Result<AlterPartitionResult, ErrorCode>,
     ) -> IsrOutcome {
@@ -274,7 +276,7 @@ impl Partition {
 
     fn send(self: &Arc<Self>, proposal: Option<Proposal>) {
         if let Some((brokers, change)) = proposal {
-            brokers.propose(Arc::clone(self), change);
+            brokers.propose(Arc::<Self>::clone(self), change);
         }
     }
 
@@ -305,6 +307,20 @@ impl Partition {
     /// `deleted` is the leader's result for that request, and holds the offset to delete up to.
     pub fn all_deleted(self: &Arc<Self>, deleted: Deleted) -> LowWatermarkWait {
         LowWatermarkWait { partition: Arc::clone(self), deleted, slot: None }
+    }
+}
+
+impl IsrProposer for Partition {
+    fn pending_isr_change(&self) -> Option<Arc<IsrChange>> {
+        Self::pending_isr_change(self)
+    }
+
+    fn finish_isr_change(
+        &self,
+        change: &Arc<IsrChange>,
+        result: Result<AlterPartitionResult, ErrorCode>,
+    ) -> IsrOutcome {
+        Self::finish_isr_change(self, change, result)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The interface through which a partition queries broker metadata and proposes ISR changes.
 
-use crate::isr::IsrChange;
-use crate::partition::Partition;
+use crate::isr::{IsrChange, IsrProposer};
 use keld_types::{BrokerEpoch, BrokerId};
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -38,6 +37,6 @@ pub trait ReplicationContext: Send + Sync + Debug {
     fn lag_max_ms(&self) -> i64;
 
     /// Sends an ISR change to the controller. Called without the partition lock. The result is
-    /// delivered to [`Partition::finish_isr_change`].
-    fn propose(&self, partition: Arc<Partition>, change: Arc<IsrChange>);
+    /// delivered to [`IsrProposer::finish_isr_change`].
+    fn propose(&self, partition: Arc<dyn IsrProposer>, change: Arc<IsrChange>);
 }

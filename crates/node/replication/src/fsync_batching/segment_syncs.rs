@@ -1,8 +1,7 @@
 //! A group commit round that syncs segment files: one by one on several threads, or with one sync
 //! of the whole volume (`docs/adr/0002-group-commit.md`).
 
-use super::{Committer, locked};
-use crate::partition::Partition;
+use super::{Committer, Participant, locked};
 use keld_env::Monotonic;
 use keld_log::{FlushJob, FlushOutcome};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -57,8 +56,8 @@ struct Round {
 /// The partitions that one thread of a group commit round syncs, one after another.
 #[derive(Default)]
 struct SyncShard {
-    jobs: Vec<(Arc<Partition>, FlushJob)>,
-    outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
+    jobs: Vec<(Arc<dyn Participant>, FlushJob)>,
+    outcomes: Vec<(Arc<dyn Participant>, FlushOutcome)>,
 }
 
 impl Committer {
@@ -66,7 +65,7 @@ impl Committer {
     /// other threads are still running some of the jobs.
     pub(super) fn sync(
         self: &Arc<Self>,
-        jobs: Vec<(Arc<Partition>, FlushJob)>,
+        jobs: Vec<(Arc<dyn Participant>, FlushJob)>,
         appends: usize,
     ) -> bool {
         let syncs: usize = jobs.iter().map(|(_, job)| job.syncs()).sum();
@@ -75,7 +74,7 @@ impl Committer {
         if let Some(volume) = self.volume.as_ref().filter(|_| prefers_volume) {
             let result = volume.sync();
             locked(&self.costs).note_volume(self.env.clock.monotonic() - begun, syncs);
-            let done = |(partition, job): (Arc<Partition>, FlushJob)| {
+            let done = |(partition, job): (Arc<dyn Participant>, FlushJob)| {
                 (partition, job.synced_with_volume(&result))
             };
             self.complete(jobs.into_iter().map(done).collect(), appends, begun);
@@ -83,7 +82,7 @@ impl Committer {
         }
         let threads = jobs.len().min(SYNC_THREADS_MAX);
         if threads <= 1 {
-            let done = |(partition, job): (Arc<Partition>, FlushJob)| (partition, job.run());
+            let done = |(partition, job): (Arc<dyn Participant>, FlushJob)| (partition, job.run());
             self.complete(jobs.into_iter().map(done).collect(), appends, begun);
             return true;
         }

@@ -3,7 +3,7 @@
 
 use super::segment_syncs::VOLUME_SYNCS_MIN;
 use super::*;
-use crate::{AckPolicy, Append, PartitionError, Settings};
+use crate::{AckPolicy, Append, Partition, PartitionError, Settings};
 use keld_env::sim::{
     Crash, DiskFault, DiskOperation, FaultEffect, Process, SimDisk, Simulation, WALL_START_MS,
 };

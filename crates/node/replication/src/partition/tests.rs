@@ -1,9 +1,11 @@
 //! Tests of a partition's leader.
 
 use super::*;
-use crate::{Append, Blocking, OffsetQuery, Read, ReadFrom, ReadRequest, Waiter};
+use crate::{
+    Append, Blocking, OffsetQuery, Read, ReadFrom, ReadRequest, ThrottledPartitions, Waiter,
+};
 use keld_env::sim::{DiskFault, DiskOperation, FaultEffect, Process, Simulation, Stalled};
-use keld_log::{AppendOrigin, DirectoryKind, LogDirectory, MetaProperties, OpenLog};
+use keld_log::{AppendOrigin, DirectoryKind, LogConfig, LogDirectory, MetaProperties, OpenLog};
 use keld_metadata::LeaderRecoveryState;
 use keld_record::{BatchBuilder, Compression, RecordBatch};
 use keld_types::{

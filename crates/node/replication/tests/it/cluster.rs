@@ -11,8 +11,8 @@ use keld_metadata::{LeaderRecoveryState, PartitionRegistration};
 use keld_record::{BatchBuilder, Compression};
 use keld_replication::{
     AckPolicy, Allowance, Append, Appended, Blocking, BrokerStatus, Committed, FollowerFetch,
-    FollowerPosition, GroupCommitters, IsrChange, Lease, Offsets, Partition, PartitionError, Read,
-    ReadFrom, ReadRequest, ReplicationContext, Settings, ThrottledPartitions,
+    FollowerPosition, GroupCommitters, IsrChange, IsrProposer, Lease, Offsets, Partition,
+    PartitionError, Read, ReadFrom, ReadRequest, ReplicationContext, Settings, ThrottledPartitions,
 };
 use keld_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch,
@@ -25,12 +25,15 @@ use std::time::Duration;
 
 pub(crate) const LAG_MAX_MS: i64 = 30_000;
 
+/// An ISR change with the leader that proposed it.
+pub(crate) type Proposal = (Arc<dyn IsrProposer>, Arc<IsrChange>);
+
 /// The state that all brokers of the test cluster share: each broker's status, and the ISR changes
 /// that leaders have proposed to the controller.
 #[derive(Debug, Default)]
 pub(crate) struct World {
     pub(crate) brokers: Mutex<BTreeMap<i32, BrokerStatus>>,
-    pub(crate) proposals: Mutex<Vec<(Arc<Partition>, Arc<IsrChange>)>>,
+    pub(crate) proposals: Mutex<Vec<Proposal>>,
     /// The leadership lease of each broker whose process the test may pause, by broker ID.
     pub(crate) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
 }
@@ -64,7 +67,7 @@ impl ReplicationContext for Known {
         LAG_MAX_MS
     }
 
-    fn propose(&self, partition: Arc<Partition>, change: Arc<IsrChange>) {
+    fn propose(&self, partition: Arc<dyn IsrProposer>, change: Arc<IsrChange>) {
         self.world.proposals.lock().unwrap().push((partition, change));
     }
 }

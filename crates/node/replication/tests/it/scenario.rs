@@ -1,12 +1,12 @@
 //! Runs the replication scenarios in `scenarios/*.txt`, parsed by [`keld_scenario`].
 
-use crate::cluster::{Answer, Cluster, registration};
+use crate::cluster::{Answer, Cluster, Proposal, registration};
 use bytes::{Bytes, BytesMut};
 use futures::Wait;
 use keld_env::Clock as _;
 use keld_replication::{
-    AckPolicy, AlterPartitionResult, Deleted, Fetched, IsrChange, IsrChangeKind, IsrOutcome, Lease,
-    Partition, PartitionError, Role, Truncated,
+    AckPolicy, AlterPartitionResult, Deleted, Fetched, IsrChangeKind, IsrOutcome, Lease, Partition,
+    PartitionError, Role, Truncated,
 };
 use keld_scenario::{ParsedCommand, Script, check, ids};
 use keld_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, RequiredAcks};
@@ -55,7 +55,7 @@ struct Runner {
     last: BTreeMap<i32, Answer>,
     /// The proposed ISR changes that the test has intercepted, so that the simulated controller can
     /// answer them later.
-    taken: Vec<(Arc<Partition>, Arc<IsrChange>)>,
+    taken: Vec<Proposal>,
 }
 
 fn broker(command: &ParsedCommand<'_>) -> i32 {

@@ -3,7 +3,7 @@
 use super::isr_changes::IsrChanges;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
-use keld_replication::{BrokerStatus, IsrChange, Lease, Partition, ReplicationContext};
+use keld_replication::{BrokerStatus, IsrChange, IsrProposer, Lease, ReplicationContext};
 use keld_types::{BrokerEpoch, BrokerId};
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ impl ReplicationContext for NodeReplicationContext {
         self.node_context.config().replication.replica_lag_time_max_ms
     }
 
-    fn propose(&self, partition: Arc<Partition>, change: Arc<IsrChange>) {
+    fn propose(&self, partition: Arc<dyn IsrProposer>, change: Arc<IsrChange>) {
         self.changes.submit(partition, change);
     }
 }

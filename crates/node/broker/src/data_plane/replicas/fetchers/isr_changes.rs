@@ -3,7 +3,7 @@
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
 use keld_controller::{Command, Reply};
-use keld_replication::{AlterPartitionResult, IsrChange, IsrOutcome, Partition};
+use keld_replication::{AlterPartitionResult, IsrChange, IsrOutcome, IsrProposer};
 use keld_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, TopicId};
 use keld_wire::Message as _;
 use keld_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
@@ -16,7 +16,7 @@ use std::time::Duration;
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A partition and its proposed ISR change.
-type Item = (Arc<Partition>, Arc<IsrChange>);
+type Item = (Arc<dyn IsrProposer>, Arc<IsrChange>);
 
 #[derive(Debug)]
 pub(super) struct IsrChanges {
@@ -46,7 +46,11 @@ impl IsrChanges {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn submit(self: &Arc<Self>, partition: Arc<Partition>, change: Arc<IsrChange>) {
+    pub(super) fn submit(
+        self: &Arc<Self>,
+        partition: Arc<dyn IsrProposer>,
+        change: Arc<IsrChange>,
+    ) {
         let mut queue = self.queue();
         queue.waiting.push((partition, change));
         if std::mem::replace(&mut queue.is_running, true) {
