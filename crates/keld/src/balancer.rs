@@ -347,6 +347,7 @@ fn view(image: &ClusterImage) -> ClusterView {
             adding: partition.adding_replicas.clone(),
             removing: partition.removing_replicas.clone(),
             in_sync: partition.isr.clone(),
+            offline: offline_replicas(image, partition),
             leader: Some(partition.leader).filter(|leader| *leader != BrokerId::NONE),
         };
         let partitions = topic.partitions.iter();
@@ -354,6 +355,15 @@ fn view(image: &ClusterImage) -> ClusterView {
             .map(move |(index, it)| (TopicPartition::new(topic.name.clone(), *index), view(it)))
     });
     ClusterView { brokers: brokers.collect(), partitions: partitions.collect() }
+}
+
+/// The replicas whose log directory is offline although their broker is up.
+fn offline_replicas(image: &ClusterImage, partition: &PartitionRegistration) -> Vec<BrokerId> {
+    let is_offline = |id: &BrokerId| {
+        let broker = image.broker(*id).filter(|broker| broker.is_active());
+        broker.is_some_and(|broker| !broker.has_online(partition.directory(*id)))
+    };
+    partition.replicas.iter().copied().filter(is_offline).collect()
 }
 
 fn log(event: &Event) {

@@ -9,6 +9,7 @@ use keld_types::{BrokerId, TopicPartition};
 
 use super::moves_in_flight::{Event, LEADER_CHANGES_MAX, MovesInFlight, START_TIMEOUT};
 use super::observation::{Observation, PartitionView};
+use super::offline_replicas::OfflineReplicas;
 use super::partition_history::{Measured, PartitionHistory};
 use super::stability::{Hold, MEMORY_PERIODS, Stability, left, remaining};
 use super::status::{BalancerState, BalancerStatus, BrokerLoad, FinishedMove, mode_name};
@@ -59,6 +60,7 @@ pub struct Balancer {
     began: Option<Duration>,
     history: PartitionHistory,
     stability: Stability,
+    offline: OfflineReplicas,
     throttle: AdaptiveThrottle,
     in_flight: MovesInFlight,
     /// The moves of the latest plan that have not started.
@@ -108,10 +110,19 @@ impl Balancer {
             self.in_flight.adopt(&config.moves, observation);
         }
         let is_manual = self.observe(observation, config, &mut decision);
-        let hold = (self.stability.outage(now, config))
-            .or_else(|| self.unmeasured.clone())
-            .or(is_manual.then_some(Hold::ManualInProgress))
-            .or_else(|| self.stability.settling(now, config));
+        // These two can last for ever, so they must not keep lost replicas from being rebuilt.
+        let open_ended = self.unmeasured.clone().or(is_manual.then_some(Hold::ManualInProgress));
+        let overrides = open_ended.is_some() && self.has_lost_replicas(observation, config);
+        let hold = match overrides {
+            true => None,
+            false => open_ended.or_else(|| self.stability.settling(now, config)),
+        };
+        let hold = self.stability.outage(now, config).or(hold);
+        let repairs_only = overrides || !self.offline.is_empty();
+        if repairs_only {
+            self.waiting.retain(|change| change.goal() <= Goal::Drain);
+            self.is_executing &= !self.waiting.is_empty();
+        }
         let may_move = config.mode == BalancerMode::On && hold.is_none();
         let has_no_plan =
             config.mode == BalancerMode::Off || hold.as_ref().is_some_and(Hold::hides_plan);
@@ -122,7 +133,7 @@ impl Balancer {
         if has_no_plan {
             self.status.obstacles.clear();
         } else if observation.disks.is_some() && !self.is_busy() {
-            self.plan(observation, config);
+            self.plan(observation, config, repairs_only);
             self.is_executing = may_move && self.confirmation(now, config).is_none();
         }
         if self.is_executing {
@@ -163,6 +174,7 @@ impl Balancer {
         let (now, cluster) = (observation.now, &observation.cluster);
         let reassigned = self.history.observe(observation, config.settle);
         let has_arrival = self.stability.observe(cluster, now, config);
+        self.offline.observe(cluster, now);
         let marks = [config.drained.clone(), config.demoted.clone()];
         let has_new_marks = self.marks.replace(marks.clone()).is_some_and(|old| old != marks);
         let is_reassigned = reassigned.iter().any(|name| !self.in_flight.contains(name));
@@ -225,7 +237,18 @@ impl Balancer {
         report
     }
 
-    fn plan(&mut self, observation: &Observation, config: &BalancerConfig) {
+    /// Whether a partition that is not being reassigned has a replica that must be rebuilt.
+    fn has_lost_replicas(&self, observation: &Observation, config: &BalancerConfig) -> bool {
+        let dead = self.stability.dead(observation.now, config);
+        let lost = self.offline.lost(observation.now, config.dead_after);
+        let partitions = observation.cluster.partitions.iter();
+        partitions.filter(|(_, view)| !view.is_reassigning()).any(|(name, view)| {
+            view.replicas.iter().any(|id| dead.contains(id))
+                || view.offline.iter().any(|id| lost.contains(&(name.clone(), *id)))
+        })
+    }
+
+    fn plan(&mut self, observation: &Observation, config: &BalancerConfig, repairs_only: bool) {
         let (now, cluster) = (observation.now, &observation.cluster);
         let assignment = |(view, measured): (&PartitionView, &Measured)| Assignment {
             replicas: view.replicas.clone(),
@@ -247,10 +270,15 @@ impl Balancer {
             bytes_min: config.bytes_min,
             traffic_min: config.bytes_min / TRAFFIC_HORIZON_SECONDS,
             dead: self.stability.dead(now, config),
+            lost: self.offline.lost(now, config.dead_after),
+            repairs_only,
             drained: config.drained.clone(),
             resting: self.resting.keys().cloned().collect(),
         };
-        let Rebalance { moves, obstacles, hot } = placement_plan::rebalance(&layout, &policy);
+        let Rebalance { mut moves, obstacles, hot } = placement_plan::rebalance(&layout, &policy);
+        moves.retain(|change| {
+            cluster.partitions.get(&change.partition).is_some_and(|view| !view.is_reassigning())
+        });
         self.unbalanced_since = (!moves.is_empty()).then(|| self.unbalanced_since.unwrap_or(now));
         (self.status.obstacles, self.status.hot_partitions) = (obstacles, hot);
         self.waiting = moves.into();
@@ -336,6 +364,11 @@ impl Balancer {
         status.baseline_p99_ms = rounded(self.throttle.baseline_ms);
         status.list_problems();
         (status.state, status.message) = summary(status, config.mode, hold, confirmation);
+        if matches!(status.state, BalancerState::Balanced | BalancerState::Obstructed)
+            && let Some(message) = self.offline.describe_waiting(now, config.dead_after)
+        {
+            (status.state, status.message) = (BalancerState::Holding, message);
+        }
     }
 
     fn broker_loads(&self, observation: &Observation, config: &BalancerConfig) -> Vec<BrokerLoad> {

@@ -5,6 +5,7 @@ mod control_loop;
 mod metrics;
 mod moves_in_flight;
 mod observation;
+mod offline_replicas;
 mod partition_history;
 pub mod placement_plan;
 pub mod planned_change;

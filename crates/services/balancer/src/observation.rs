@@ -59,6 +59,8 @@ pub struct PartitionView {
     pub removing: Vec<BrokerId>,
     /// The in-sync replicas.
     pub in_sync: Vec<BrokerId>,
+    /// The replicas whose log directory is offline although their broker is up.
+    pub offline: Vec<BrokerId>,
     /// The leader, if there is one.
     pub leader: Option<BrokerId>,
 }

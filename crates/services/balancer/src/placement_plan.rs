@@ -78,6 +78,10 @@ pub struct Policy {
     pub traffic_min: u64,
     /// Brokers that have been down for so long that their replicas are rebuilt elsewhere.
     pub dead: BTreeSet<BrokerId>,
+    /// Replicas that have been offline on a live broker for so long that they are rebuilt elsewhere.
+    pub lost: BTreeSet<(TopicPartition, BrokerId)>,
+    /// Whether the plan only protects data, and does not even out load.
+    pub repairs_only: bool,
     /// Brokers that must hold no replicas.
     pub drained: BTreeSet<BrokerId>,
     /// Partitions that must not be moved merely to even out load. They may still move to leave a
@@ -93,6 +97,8 @@ impl Default for Policy {
             bytes_min: 0,
             traffic_min: 0,
             dead: BTreeSet::new(),
+            lost: BTreeSet::new(),
+            repairs_only: false,
             drained: BTreeSet::new(),
             resting: BTreeSet::new(),
         }

@@ -1,5 +1,6 @@
 //! The control loop against a simulated cluster.
 
+mod failed_disks;
 mod simulated_cluster;
 
 use std::time::Duration;

@@ -14,7 +14,7 @@ use crate::text_formatting::{human_bytes, plural};
 pub enum Goal {
     /// Spread a partition's replicas over racks.
     Racks,
-    /// Rebuild a replica that was lost with a dead broker.
+    /// Rebuild a replica that was lost with a dead broker or a failed disk.
     LostReplica,
     /// Move all replicas off a broker that is being drained.
     Drain,
@@ -60,6 +60,7 @@ pub enum Reason {
         to: BrokerId,
     },
     Dead(BrokerId),
+    FailedDisk(BrokerId),
     Drained(BrokerId),
     /// The move reduces the load difference between the brokers `from` and `to`. `before` and
     /// `after` are that difference, in the unit of `goal`.
@@ -110,7 +111,7 @@ impl Reason {
     pub fn goal(self) -> Goal {
         match self {
             Self::SharedRack { .. } => Goal::Racks,
-            Self::Dead(_) => Goal::LostReplica,
+            Self::Dead(_) | Self::FailedDisk(_) => Goal::LostReplica,
             Self::Drained(_) => Goal::Drain,
             Self::Gap { goal, .. } | Self::Exchange { goal, .. } => goal,
             Self::ReplicationFactor { .. } => Goal::ReplicationFactor,
@@ -143,6 +144,9 @@ impl fmt::Display for Reason {
                 "broker {from} shares its rack with another replica, and broker {to} adds a rack"
             ),
             Self::Dead(broker) => write!(f, "rebuilds the replica of dead broker {broker}"),
+            Self::FailedDisk(broker) => {
+                write!(f, "rebuilds the replica on a failed disk of broker {broker}")
+            }
             Self::Drained(broker) => write!(f, "drains broker {broker}"),
             Self::Gap { goal, from, to, before, after } => write!(
                 f,
@@ -221,18 +225,28 @@ impl Obstacle {
     }
 
     /// Creates the obstacle which reports that the replicas of `partitions` cannot be moved off the
-    /// dead or drained `broker`.
-    pub(super) fn stranded(goal: Goal, broker: BrokerId, partitions: &[&TopicPartition]) -> Self {
-        let state = if goal == Goal::Drain { "drained" } else { "dead" };
+    /// `broker`, which they must leave for `reason`.
+    pub(super) fn stranded(
+        reason: Reason,
+        broker: BrokerId,
+        partitions: &[&TopicPartition],
+    ) -> Self {
+        let (place, repair) = match reason {
+            Reason::FailedDisk(_) => ("on a failed disk of", "repair the disk, "),
+            Reason::Drained(_) => ("of drained", ""),
+            _ => ("of dead", ""),
+        };
         let example = partitions.first().map(|name| format!(", such as {name},"));
         Self {
-            goal,
+            goal: reason.goal(),
             message: format!(
-                "{} of {state} broker {broker}{} cannot move: no other broker can take them, or they have no leader to copy from",
+                "{} {place} broker {broker}{} cannot move: no other broker can take them, or they have no leader to copy from",
                 plural(partitions.len(), "replica"),
                 example.unwrap_or_default()
             ),
-            remedy: "start or add a broker, free disk space, or lower the replication factor with `keld topic set-replication-factor`".to_owned(),
+            remedy: format!(
+                "{repair}start or add a broker, free disk space, or lower the replication factor with `keld topic set-replication-factor`"
+            ),
         }
     }
 }

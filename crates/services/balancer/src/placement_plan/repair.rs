@@ -1,39 +1,47 @@
-//! Plans the moves that protect data: replacing the replicas on dead and drained brokers, and
-//! spreading replicas across racks.
+//! Plans the moves that protect data: replacing the replicas on dead and drained brokers and on
+//! failed disks, and spreading replicas across racks.
 
 use std::collections::BTreeMap;
 
-use keld_types::TopicPartition;
+use keld_types::{BrokerId, TopicPartition};
 
 use super::Policy;
 use super::reason::{Obstacle, Reason};
 use super::working_layout::Draft;
 
-/// Replaces the replicas of dead and drained brokers, then spreads each partition over as many
-/// racks as there are. Returns the replicas that cannot leave their broker.
+/// Replaces the replicas of dead and drained brokers and failed disks, then spreads each partition
+/// over as many racks as there are. Returns the replicas that cannot leave their broker.
 pub(super) fn repair(draft: &mut Draft<'_>, policy: &Policy) -> Vec<Obstacle> {
-    let leaving: Vec<Option<Reason>> =
-        draft.brokers.iter().map(|broker| policy.leaving(broker.id)).collect();
+    let brokers: Vec<(BrokerId, Option<Reason>)> =
+        draft.brokers.iter().map(|broker| (broker.id, policy.leaving(broker.id))).collect();
+    let leaving = |name: &TopicPartition, broker: usize| {
+        let (id, reason) = brokers[broker];
+        let is_lost = || !policy.lost.is_empty() && policy.lost.contains(&(name.clone(), id));
+        reason.or_else(|| is_lost().then_some(Reason::FailedDisk(id)))
+    };
     let is_broken = |index: &usize| {
+        let name = draft.partitions[*index].name;
         let mut replicas = draft.partitions[*index].replicas.iter();
-        replicas.any(|broker| leaving[*broker].is_some() || shares_rack(draft, *index, *broker))
+        replicas
+            .any(|broker| leaving(name, *broker).is_some() || shares_rack(draft, *index, *broker))
     };
     let mut broken: Vec<usize> = (0..draft.partitions.len()).filter(is_broken).collect();
     // Placing the largest first leaves the small ones to fill the gaps.
     broken.sort_by(|a, b| draft.partitions[*b].bytes.total_cmp(&draft.partitions[*a].bytes));
     let mut stranded: BTreeMap<usize, Vec<&TopicPartition>> = BTreeMap::new();
     for index in broken {
+        let name = draft.partitions[index].name;
         let has_source = draft.partitions[index].current.leader.is_some();
         let replicas = draft.partitions[index].replicas.clone();
         for from in replicas.iter().copied() {
-            let Some(reason) = leaving[from] else { continue };
+            let Some(reason) = leaving(name, from) else { continue };
             match destination(draft, index, from).filter(|_| has_source) {
                 Some(to) => draft.replace(index, from, to, reason),
-                None => stranded.entry(from).or_default().push(draft.partitions[index].name),
+                None => stranded.entry(from).or_default().push(name),
             }
         }
         // Backwards, so that a follower moves rather than the leader.
-        for from in replicas.into_iter().rev().filter(|from| leaving[*from].is_none()) {
+        for from in replicas.into_iter().rev().filter(|from| leaving(name, *from).is_none()) {
             if has_source
                 && shares_rack(draft, index, from)
                 && let Some(to) = destination(draft, index, from)
@@ -45,7 +53,11 @@ pub(super) fn repair(draft: &mut Draft<'_>, policy: &Policy) -> Vec<Obstacle> {
         }
     }
     let obstacle = |(broker, partitions): (usize, Vec<&TopicPartition>)| {
-        Some(Obstacle::stranded(leaving[broker]?.goal(), draft.brokers[broker].id, &partitions))
+        Some(Obstacle::stranded(
+            leaving(partitions.first()?, broker)?,
+            draft.brokers[broker].id,
+            &partitions,
+        ))
     };
     stranded.into_iter().filter_map(obstacle).collect()
 }

@@ -98,7 +98,8 @@ impl<'a> Draft<'a> {
                 replicas: placed.replicas.iter().map(index).collect(),
                 bytes: placed.bytes as f64,
                 traffic: placed.traffic as f64,
-                is_pinned: placed.leader.is_none()
+                is_pinned: policy.repairs_only
+                    || placed.leader.is_none()
                     || !placed.replicas.iter().all(is_sound)
                     || policy.resting.contains(name),
                 reasons: Vec::new(),

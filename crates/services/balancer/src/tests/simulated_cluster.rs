@@ -54,6 +54,8 @@ pub(super) struct SimulatedCluster {
     pub(super) latency: fn(u64) -> f64,
     /// Whether replication is stalled, so that new replicas make no progress.
     pub(super) is_stalled: bool,
+    /// The broker, if any, whose disks cannot be measured.
+    pub(super) unmeasured: Option<BrokerId>,
     histogram: LatencyHistogram,
     now: Duration,
     measure_at: Duration,
@@ -88,6 +90,7 @@ impl SimulatedCluster {
             messages: BTreeSet::new(),
             latency: |_| 3.0,
             is_stalled: false,
+            unmeasured: None,
             histogram: LatencyHistogram { buckets },
             now: Duration::ZERO,
             measure_at: Duration::ZERO,
@@ -132,6 +135,17 @@ impl SimulatedCluster {
         let id = BrokerId::new(id);
         self.view.brokers.get_mut(&id).expect("a broker").is_up = false;
         for view in self.view.partitions.values_mut() {
+            view.in_sync.retain(|other| *other != id);
+            view.leader = view.leader.filter(|it| *it != id).or(view.in_sync.first().copied());
+        }
+    }
+
+    /// Takes the replicas that broker `id` has of these partitions offline.
+    pub(super) fn fail_disk(&mut self, id: i32, indexes: &[i32]) {
+        let id = BrokerId::new(id);
+        for index in indexes {
+            let view = self.view.partitions.get_mut(&name(*index)).expect("a partition");
+            view.offline.push(id);
             view.in_sync.retain(|other| *other != id);
             view.leader = view.leader.filter(|it| *it != id).or(view.in_sync.first().copied());
         }
@@ -196,7 +210,7 @@ impl SimulatedCluster {
             now: self.now,
             wall_ms: 0,
             cluster: self.view.clone(),
-            disks: measures.then(|| live.map(|(id, _)| (*id, Ok(self.disks(*id)))).collect()),
+            disks: measures.then(|| live.map(|(id, _)| (*id, self.disks(*id))).collect()),
             latencies: BTreeMap::from([(BrokerId::new(1), self.histogram.clone())]),
         };
         let decision = self.balancer.step(&observation, &self.config);
@@ -204,14 +218,17 @@ impl SimulatedCluster {
         self.execute(decision);
     }
 
-    fn disks(&self, id: BrokerId) -> BrokerDisks {
+    fn disks(&self, id: BrokerId) -> Result<BrokerDisks, String> {
+        if self.unmeasured == Some(id) {
+            return Err("timed out".to_owned());
+        }
         let held = self.view.partitions.iter().filter(|(_, view)| view.replicas.contains(&id));
         let size = |(name, view): (&TopicPartition, &PartitionView)| {
             let log = &self.logs[name];
             let lacking = if view.adding.contains(&id) { log.behind } else { 0 };
             (name.clone(), log.bytes.saturating_sub(lacking))
         };
-        BrokerDisks::holding(held.map(size).collect())
+        Ok(BrokerDisks::holding(held.map(size).collect()))
     }
 
     fn execute(&mut self, decision: Decision) {
@@ -273,6 +290,7 @@ impl SimulatedCluster {
                 view.replicas = view.target();
                 view.in_sync.append(&mut view.adding);
                 view.in_sync.retain(|id| view.replicas.contains(id));
+                view.offline.retain(|id| view.replicas.contains(id));
                 view.removing.clear();
                 let stays = view.leader.filter(|id| view.replicas.contains(id));
                 view.leader = stays.or(view.in_sync.first().copied());
