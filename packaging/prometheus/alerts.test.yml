@@ -126,7 +126,16 @@ tests:
       - { series: 'keld_group_active{instance="a", group="crashed", topic="t"}', values: '1x15 0x35' }
       - { series: 'keld_group_members{instance="a", group="crashed"}', values: '1x10 0x40' }
       - { series: 'keld_group_lag_omitted_series{instance="a"}', values: '8x50' }
+      - { series: 'keld_group_uncommitted_end_offsets{instance="a", group="stuck", topic="t"}', values: '0x10 1x40' }
+      - { series: 'keld_group_uncommitted_end_offsets{instance="a", group="at-the-end", topic="t"}', values: '7x50' }
     alert_rule_test:
+      - eval_time: 40m
+        alertname: KeldConsumerNeverCommits
+        exp_alerts:
+          - exp_labels: { severity: warning, group: stuck, topic: t }
+            exp_annotations:
+              summary: "group stuck has never committed in partitions of t that receive records"
+              do: "`keld group explain GROUP` finds the cause"
       - eval_time: 40m
         alertname: KeldConsumerFallingBehind
         exp_alerts:

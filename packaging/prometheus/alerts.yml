@@ -91,6 +91,16 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} has no members and is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
           do: "start its consumers, or remove it with `keld group delete GROUP`"
+      # A partition without a committed offset has no lag, but its end offset can still grow.
+      - alert: KeldConsumerNeverCommits
+        expr: >-
+          max by (job, group, topic) (keld_group_uncommitted_end_offsets{group!~"console-consumer.*"})
+            > max by (job, group, topic) (min_over_time(keld_group_uncommitted_end_offsets[1h]))
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "group {{ $labels.group }} has never committed in partitions of {{ $labels.topic }} that receive records"
+          do: "`keld group explain GROUP` finds the cause"
       - alert: KeldLagIncomplete
         expr: keld_group_lag_omitted_series > 0 or keld_group_lag_unknown_partitions > 0
         for: 30m

@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, TcpListener};
+use std::process::{Child, Command, Stdio};
 
 use expect_test::expect_file;
 
-use crate::Dev;
 use crate::operations_docs::run_script;
+use crate::{Dev, KELD};
 
 const INTRODUCTION: &str = "\
 # Metrics reference
@@ -92,6 +93,27 @@ impl Catalog {
     }
 }
 
+/// A group member that subscribes to `orders` and never commits, until it is dropped.
+struct StuckConsumer(Child);
+
+impl StuckConsumer {
+    fn start(node: &Dev) -> Self {
+        let child = Command::new(KELD)
+            .args(["consume", "orders", "-g", "stuck", "-X", "enable.auto.commit=false"])
+            .env("KELD_BOOTSTRAP_SERVERS", &node.address)
+            .stdout(Stdio::null())
+            .spawn();
+        Self(child.expect("keld runs"))
+    }
+}
+
+impl Drop for StuckConsumer {
+    fn drop(&mut self) {
+        // An error means that it has already exited.
+        self.0.kill().and_then(|()| self.0.wait()).ok();
+    }
+}
+
 fn run_at(node: &Dev, script: &str) {
     run_script(&format!("set -eu\nexport KELD_BOOTSTRAP_SERVERS={}\n{script}", node.address));
 }
@@ -121,6 +143,7 @@ fn the_metrics_reference_is_current() {
         source.address
     );
     run_at(&node, &setup);
+    let _consumer = StuckConsumer::start(&node);
 
     let mut catalog = Catalog::default();
     // Quota metrics exist only while the quota is in use.
@@ -131,6 +154,7 @@ fn the_metrics_reference_is_current() {
         "keld_directory_online",
         "keld_group_lag_records",
         "keld_group_lag_seconds",
+        "keld_group_uncommitted_end_offsets",
         "keld_groups",
         "keld_mirror_bytes",
         "keld_mirror_lag_records",

@@ -285,6 +285,11 @@ impl ClassicGroup {
         }
     }
 
+    /// The topics that members subscribe to, as far as their subscriptions can be read.
+    pub(crate) fn subscribed_topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.subscribed_topics.iter().flatten()
+    }
+
     fn read_subscriptions(&self) -> Option<BTreeSet<TopicName>> {
         if !self.uses_consumer_protocol() {
             return None;

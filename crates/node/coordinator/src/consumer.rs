@@ -205,6 +205,12 @@ impl ConsumerGroup {
             })
     }
 
+    /// The topics that members subscribe to, by name or by pattern. A topic may be repeated.
+    pub(crate) fn subscribed_topics(&self) -> impl Iterator<Item = &TopicName> {
+        let resolved = self.index.patterns.keys().filter_map(|pattern| self.patterns.get(pattern));
+        self.index.topics.keys().chain(resolved.flat_map(|found| found.topics.iter()))
+    }
+
     /// The assignor that most members request, or else the broker's default.
     fn assignor(&self, offered: &[Assignor]) -> Assignor {
         let info = self.members.values().filter_map(|member| member.info.as_ref());

@@ -27,7 +27,7 @@ use keld_types::{GroupId, Offset, TopicIdPartition};
 use keld_wire::Str;
 use keld_wire::messages::ReadShareGroupStateSummaryRequest;
 use keld_wire::messages::read_share_group_state_summary_request::PartitionData;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
@@ -223,7 +223,17 @@ impl ConsumerLag {
 
 /// Converts a group's offsets to a [`GroupLag`] whose lag is still unknown.
 fn unmeasured(group: GroupPositions, image: &ClusterImage) -> GroupLag {
-    let GroupPositions { id, group_type, members, topics } = group;
+    let GroupPositions { id, group_type, members, topics, subscribed } = group;
+    let uncommitted = subscribed.into_iter().filter_map(|name| {
+        let committed = topics.iter().filter(|topic| topic.name == name);
+        let committed: BTreeSet<_> =
+            committed.flat_map(|topic| &topic.offsets).map(|(index, _)| *index).collect();
+        let indexes = image.topic(&name)?.partitions.keys().copied();
+        let indexes: Vec<_> = indexes.filter(|index| !committed.contains(index)).collect();
+        (!indexes.is_empty()).then_some((name, indexes))
+    });
+    let uncommitted = uncommitted.collect();
+
     let topics = topics.into_iter().filter_map(|topic| {
         let known = image.topic(&topic.name)?;
         let offsets = topic.offsets.iter().filter(|(index, _)| known.partition(*index).is_some());
@@ -243,5 +253,5 @@ fn unmeasured(group: GroupPositions, image: &ClusterImage) -> GroupLag {
             partitions,
         })
     });
-    GroupLag { id, group_type, members, topics: topics.collect() }
+    GroupLag { id, group_type, members, topics: topics.collect(), uncommitted }
 }

@@ -2,6 +2,7 @@
 
 use super::GroupShard;
 use keld_types::{GroupId, Offset, PartitionIndex, TopicId, TopicName};
+use std::collections::BTreeSet;
 
 /// A group with its committed offsets in each topic, for measuring consumer lag.
 #[derive(Clone, Debug)]
@@ -14,6 +15,9 @@ pub struct GroupPositions {
     pub members: usize,
     /// The group's committed offsets for each topic. Deleted topics are omitted.
     pub topics: Vec<TopicPositions>,
+    /// The topics that the members of a classic or consumer group subscribe to, with or without
+    /// committed offsets.
+    pub subscribed: BTreeSet<TopicName>,
 }
 
 /// A group's position in the partitions of one topic.
@@ -44,7 +48,10 @@ impl GroupShard {
         let streams = self.streams.iter().map(|(id, it)| (id, "streams", it.member_ids().count()));
         let committing = classic.chain(consumer).chain(streams).map(|(id, group_type, members)| {
             let topics = self.committed_positions(id, &topic_id);
-            GroupPositions { id: id.clone(), group_type, members, topics }
+            let classic = self.classic.get(id).into_iter().flat_map(|it| it.subscribed_topics());
+            let consumer = self.consumer.get(id).into_iter().flat_map(|it| it.subscribed_topics());
+            let subscribed = classic.chain(consumer).filter(|_| members > 0).cloned().collect();
+            GroupPositions { id: id.clone(), group_type, members, topics, subscribed }
         });
         let share = self.share.iter().map(|(id, group)| {
             let members = group.member_ids().count();
@@ -61,6 +68,7 @@ impl GroupShard {
                 group_type: "share",
                 members,
                 topics: topics.collect(),
+                subscribed: BTreeSet::new(),
             }
         });
         committing.chain(share).collect()

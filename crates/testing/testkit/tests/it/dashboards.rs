@@ -143,8 +143,9 @@ fn metrics_used_by_kafka_and_keld_dashboards_are_exported() {
     let words = alerts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let asked: BTreeSet<_> = words.filter(|word| word.starts_with("keld_")).collect();
     // Audit metrics exist only if the audit log is enabled, and certificate metrics only with TLS.
-    let is_always =
-        |name: &&&str| !["_mirror_", "_audit_", "_certificate_"].iter().any(|it| name.contains(it));
+    // Uncommitted offsets need a running consumer, which the test of the metrics reference has.
+    let conditional = ["_mirror_", "_audit_", "_certificate_", "_uncommitted_"];
+    let is_always = |name: &&&str| !conditional.iter().any(|it| name.contains(it));
     let unknown: Vec<_> = asked.difference(&own).filter(is_always).collect();
     assert!(asked.len() > 8 && unknown.is_empty(), "{unknown:?} in none of {own:?}");
 }

@@ -82,7 +82,8 @@ impl SeriesBudget {
 pub(super) fn by_priority(lag: &Measurement) -> Vec<&GroupLag> {
     let mut groups: Vec<&GroupLag> = lag.groups.iter().collect();
     groups.sort_by_cached_key(|group| {
-        let is_active = group.topics.iter().any(|topic| topic.is_active(lag.wall_ms));
+        let is_active = !group.uncommitted.is_empty()
+            || group.topics.iter().any(|topic| topic.is_active(lag.wall_ms));
         let records = group.topics.iter().filter_map(|topic| topic.records()).max();
         Reverse((is_active, records.and_then(i64::checked_ilog10)))
     });
@@ -103,9 +104,14 @@ pub(super) fn render(lag: &Measurement, series_max: usize) -> String {
         "keld_group_active",
         "1 if the group subscribes to the topic or committed an offset for it in the last 5 minutes",
     );
+    let mut uncommitted = GaugeFamily::new(
+        "keld_group_uncommitted_end_offsets",
+        "Sum of the end offsets of the subscribed partitions in which the group has never committed",
+    );
     let mut budget = SeriesBudget::new(series_max);
     for group in by_priority(lag) {
-        if !budget.admits(group, 1 + SERIES_PER_TOPIC * group.topics.len()) {
+        let series = 1 + SERIES_PER_TOPIC * group.topics.len() + group.uncommitted.len();
+        if !budget.admits(group, series) {
             continue;
         }
         let labels =
@@ -121,6 +127,11 @@ pub(super) fn render(lag: &Measurement, series_max: usize) -> String {
             }
             active.add(&labels, u8::from(topic.is_active(lag.wall_ms)));
         }
+        for (topic, indexes) in &group.uncommitted {
+            if let Some(sum) = lag.end_sum(topic, indexes) {
+                uncommitted.add(format_args!("{labels},topic=\"{topic}\""), sum);
+            }
+        }
     }
     let partitions = lag.groups.iter().flat_map(|it| &it.topics).flat_map(|it| &it.partitions);
     let unknown = GaugeFamily::new(
@@ -128,7 +139,7 @@ pub(super) fn render(lag: &Measurement, series_max: usize) -> String {
         "Group offsets whose lag could not be measured, for example because the leader is down",
     );
     let unknown = unknown.with_value(partitions.filter(|it| it.age_ms.is_none()).count());
-    join(&[members, records, seconds, active, unknown, budget.gauge()])
+    join(&[members, records, seconds, active, uncommitted, unknown, budget.gauge()])
 }
 
 #[cfg(test)]

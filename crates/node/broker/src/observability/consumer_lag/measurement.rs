@@ -15,7 +15,7 @@ const RECENT_COMMIT_MS: i64 = 300_000;
 pub(super) struct Measurement {
     /// The lag of each group, sorted by group id.
     pub(super) groups: Vec<GroupLag>,
-    /// The high watermark of each partition that a group has a position in.
+    /// The high watermark of each partition that a group has a position in or subscribes to.
     pub(super) ends: BTreeMap<TopicPartition, Option<i64>>,
     /// False if a coordinator shard was still loading its groups.
     pub(super) is_complete: bool,
@@ -29,6 +29,8 @@ pub(super) struct GroupLag {
     pub(super) group_type: &'static str,
     pub(super) members: usize,
     pub(super) topics: Vec<TopicLag>,
+    /// The partitions of each subscribed topic that have no committed offset, and so no lag.
+    pub(super) uncommitted: Vec<(TopicName, Vec<PartitionIndex>)>,
 }
 
 #[derive(Debug)]
@@ -76,7 +78,18 @@ impl Measurement {
         for topic in groups.iter().flat_map(|group| &group.topics) {
             ends.extend(topic.partitions.iter().map(|it| (topic.partition(it), None)));
         }
+        for (topic, indexes) in groups.iter().flat_map(|group| &group.uncommitted) {
+            ends.extend(indexes.iter().map(|it| (TopicPartition::new(topic.clone(), *it), None)));
+        }
         Self { groups, ends, is_complete, at, wall_ms }
+    }
+
+    /// The sum of the high watermarks of some partitions of `topic`, unless one is unknown.
+    pub(super) fn end_sum(&self, topic: &TopicName, indexes: &[PartitionIndex]) -> Option<i64> {
+        indexes.iter().try_fold(0_i64, |sum, index| {
+            let end = self.ends.get(&TopicPartition::new(topic.clone(), *index))?;
+            Some(sum.saturating_add((*end)?))
+        })
     }
 
     /// Computes each group's lag in offsets, by subtracting its positions from the high watermarks
@@ -173,7 +186,13 @@ impl Measurement {
                 partitions: partitions.collect(),
             };
             let topics = if offsets.is_empty() { Vec::new() } else { vec![topic] };
-            GroupLag { id: GroupId::new(*id), group_type: "consumer", members: 1, topics }
+            GroupLag {
+                id: GroupId::new(*id),
+                group_type: "consumer",
+                members: 1,
+                topics,
+                uncommitted: Vec::new(),
+            }
         };
         let at = Monotonic::from_secs(at_s.into());
         let groups = groups.iter().map(group).collect();

@@ -275,7 +275,10 @@ fn offsets_without_records_have_no_age(
         series.has(&own("lag_seconds", "gaps", "classic", "prices"), aged(5_000))?;
         series.lacks(r#"topic="gone""#)?;
         series.has(r#"keld_group_members{group="new",type="classic"}"#, 1..=1)?;
-        series.lacks(r#"group="new",type="classic",topic="#)
+        series.has(&own("uncommitted_end_offsets", "new", "classic", "ledger"), 7..=7)?;
+        ["lag_records", "lag_seconds", "active"]
+            .into_iter()
+            .try_for_each(|metric| series.lacks(&format!(r#"keld_group_{metric}{{group="new""#)))
     });
 }
 
