@@ -30,8 +30,8 @@ const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
 
 /// The bugs to inject into the cluster link simulation, each with the first seed to try.
 const INJECTED_LINK_BUGS: [(InjectedBug, u64); 5] = [
-    (InjectedBug::SourceLeaderTrusted, 262),
-    (InjectedBug::AddedPartitionsIgnored, 77),
+    (InjectedBug::SourceLeaderTrusted, 1),
+    (InjectedBug::AddedPartitionsIgnored, 1),
     (InjectedBug::UnfollowedPartitionsSkipped, 1),
     (InjectedBug::UnknownLagIsZero, 1),
     (InjectedBug::LinkOverwritesOffsets, 1),
@@ -49,14 +49,17 @@ const INJECTED_TIERING_BUGS: [(InjectedBug, u64, &str); 3] = [
 /// be detected.
 const SEEDS_PER_BUG: u64 = 1000;
 
+/// The number of seeds of the link simulation that CI runs. They must detect every link bug.
+const LINK_SEEDS_IN_CI: u64 = 40;
+
 #[test]
 fn injected_bugs_are_detected() {
-    search(run::run, &INJECTED_BUGS);
+    search(run::run, &INJECTED_BUGS, SEEDS_PER_BUG);
 }
 
 #[test]
 fn injected_link_bugs_are_detected() {
-    search(links::run, &INJECTED_LINK_BUGS);
+    search(links::run, &INJECTED_LINK_BUGS, LINK_SEEDS_IN_CI);
 }
 
 #[test]
@@ -73,8 +76,8 @@ fn injected_tiering_bugs_violate_their_invariants() {
 }
 
 /// Injects each bug in `mistakes` in turn, and panics unless `scenario` detects it by failing for
-/// some seed.
-fn search(scenario: Scenario, mistakes: &[(InjectedBug, u64)]) {
+/// one of `seed_count` seeds.
+fn search(scenario: Scenario, mistakes: &[(InjectedBug, u64)], seed_count: u64) {
     let only = std::env::var("KELD_SIM_MISTAKE").ok();
     let next = AtomicU64::new(0);
     let unnoticed = Mutex::new(Vec::new());
@@ -88,7 +91,7 @@ fn search(scenario: Scenario, mistakes: &[(InjectedBug, u64)]) {
                         continue;
                     }
                     InjectedBug::plant(Some(mistake));
-                    let seeds = first..first + SEEDS_PER_BUG;
+                    let seeds = first..first + seed_count;
                     let noticed = seeds.clone().find_map(|seed| run_caught(scenario, seed).err());
                     InjectedBug::plant(None);
                     match noticed {

@@ -35,6 +35,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_INTERVAL: Duration = Duration::from_millis(400);
 /// How long faults are injected from the start of each migration.
 const FAULTS_DURATION: Duration = Duration::from_secs(14);
+/// The time that the link gets to check the end offsets before and after the source misleads it.
+const MISLED_DURATION: Duration = Duration::from_secs(5);
 
 struct Operator {
     env: Env,
@@ -179,12 +181,16 @@ impl Operator {
     ) -> Result<Option<i64>, String> {
         {
             let mut state = self.oracle.state();
-            state.faults = Some((source.side, self.oracle.now() + FAULTS_DURATION));
+            state.faults = None;
             (state.mirror, state.checked, state.committed) = (Some(mirror.side), 0, None);
         }
         let stop = CancellationToken::new();
         let operating = async {
             let _stop_on_return = stop.drop_guard_ref();
+            if source.side == Side::West && self.chance(2) {
+                self.mislead_link(source, mirror).await?;
+            }
+            self.oracle.state().faults = Some((source.side, self.oracle.now() + FAULTS_DURATION));
             let moved = self.operate(source, mirror).await?;
             if is_planned {
                 return Ok::<_, String>((moved, None));
@@ -201,6 +207,36 @@ impl Operator {
             None => self.promote(mirror).await?,
         }
         Ok(moved)
+    }
+
+    /// Makes the source acknowledge records where the link does not look: in a new partition, or at
+    /// the successor of a replaced leader. The link could then report too small a lag, but only if
+    /// every partition that it knows looks current. So this runs before the random faults, and the
+    /// replaced broker leads all partitions.
+    async fn mislead_link(&self, source: &Cluster, mirror: &Cluster) -> Result<(), String> {
+        let replaces_leader = self.replicas > 1 && self.chance(2);
+        if replaces_leader {
+            let leader = source.side.nodes().start() + 1;
+            let gather = || source.gather_leaders(leader, self.replicas as usize);
+            self.retry("one broker leads all partitions", gather).await?;
+        }
+        self.retry("the link is current", || async {
+            let lag = self.status(mirror).await?.topic_lag(TOPIC);
+            lag.time.map(drop).ok_or_else(|| format!("its lag is {lag}"))
+        })
+        .await?;
+        timer::sleep(&*self.env.clock, MISLED_DURATION).await;
+
+        if replaces_leader {
+            self.replace_leader(source).await;
+        } else {
+            self.sleep_up_to(3000).await;
+            self.grow(source, PARTITIONS + 1).await?;
+            let produce = || source.produce_to_newest(&self.oracle, PARTITIONS + 1);
+            self.retry("the new partition has a record", produce).await?;
+        }
+        timer::sleep(&*self.env.clock, MISLED_DURATION).await;
+        Ok(())
     }
 
     /// Disturbs the simulated migration with random operations: adding a partition, moving a

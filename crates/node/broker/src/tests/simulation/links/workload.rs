@@ -5,11 +5,14 @@ use super::super::nodes::host;
 use super::oracle::{Acknowledged, Oracle, Side, TOPIC};
 use crate::tests::support::batch;
 use bytes::Bytes;
-use keld_client::{Admin, Client, ClientConfig, GroupOffset, PartitionMetadata, SharedLog};
+use keld_client::{
+    Admin, Client, ClientConfig, Election, GroupOffset, PartitionMetadata, SharedLog,
+};
 use keld_env::{Address, Env};
 use keld_transport::timer;
 use keld_types::{
-    GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
+    BrokerId, GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName,
+    TopicPartition,
 };
 use keld_wire::messages::ProduceRequest;
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -83,6 +86,43 @@ impl Cluster {
                 oracle.state().committed = Some(offset + 1);
             }
         }
+    }
+
+    /// Writes one record to the newest of the topic's `count` partitions.
+    pub(super) async fn produce_to_newest(
+        &self,
+        oracle: &Oracle,
+        count: usize,
+    ) -> Result<(), String> {
+        let partitions = self.partitions().await?;
+        let target = partitions.get(count - 1).ok_or("the partition is not known yet")?;
+        let value = Bytes::from_static(b"first");
+        let offset = self.send(target, "first").await.ok_or("not acknowledged")?;
+        let record =
+            Acknowledged { partition: target.index.get(), offset, value, at: oracle.now() };
+        oracle.state().acknowledged.push(record);
+        Ok(())
+    }
+
+    /// Takes a step towards making `leader` lead every partition, with `replicas` replicas each.
+    /// Fails until it does.
+    pub(super) async fn gather_leaders(&self, leader: i32, replicas: usize) -> Result<(), String> {
+        let partitions = self.partitions().await?;
+        let is_done = |it: &PartitionMetadata| {
+            it.leader == Some(BrokerId::new(leader)) && it.isr.len() == replicas
+        };
+        if partitions.iter().all(is_done) {
+            return Ok(());
+        }
+
+        let others = self.side.nodes().filter(|id| *id != leader);
+        let target: Vec<BrokerId> =
+            [leader].into_iter().chain(others).take(replicas).map(BrokerId::new).collect();
+        let names: Vec<_> = partitions.iter().map(|it| partition(it.index.get())).collect();
+        let targets = names.iter().map(|name| (name.clone(), Some(target.clone()))).collect();
+        self.admin.alter_reassignments(&targets).await.map_err(|error| error.to_string())?;
+        let elected = self.admin.elect_leaders(Election::Preferred, Some(&names)).await;
+        Err(format!("other brokers lead: {elected:?}"))
     }
 
     /// Sends one record with `acks=all`, and returns its offset if it is acknowledged.
