@@ -1,5 +1,9 @@
-//! Cluster membership: this broker's lifecycle and lease, and the liveness of other brokers.
+//! Cluster membership: this broker's lifecycle, lease and disks, and the liveness of other
+//! brokers.
 
+mod disk_condition;
+pub(crate) mod disk_watch;
+pub(crate) mod leaderless_replicas;
 pub(crate) mod lease;
 pub(crate) mod lifecycle;
 pub(crate) mod liveness;

@@ -1,8 +1,10 @@
 //! The controller's configuration and in-memory state.
 
 use crate::api_error::ApiError;
+use crate::command::BrokerRef;
 use crate::heartbeat_sessions::BrokerSessions;
 use crate::periodic_schedule::PeriodicTasks;
+use crate::received_reports::BrokerReports;
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};
 use keld_types::{BrokerId, ClusterId, ErrorCode, TopicName};
@@ -24,6 +26,8 @@ pub struct Controller {
     own_config: Option<Arc<NodeConfig>>,
     /// Broker heartbeat sessions.
     pub(crate) sessions: BrokerSessions,
+    /// The reports in the brokers' latest heartbeats.
+    pub(crate) reports: BrokerReports,
     /// The schedule of the controller's periodic tasks, such as preferred leader election.
     pub(crate) periodic: PeriodicTasks,
 }
@@ -43,6 +47,7 @@ impl Controller {
             layers,
             own_config,
             sessions: BrokerSessions::new(session),
+            reports: BrokerReports::default(),
             periodic,
         }
     }
@@ -50,6 +55,13 @@ impl Controller {
     /// Time until [`Command::Tick`](crate::Command::Tick) is due, or zero if it is due now.
     pub fn due_in(&self, now: Duration) -> Duration {
         self.sessions.due_in(now).min(self.periodic.due_in(now))
+    }
+
+    /// Whether a broker has sent no heartbeat since its connection broke or this controller became
+    /// active.
+    pub(crate) fn is_silent(&self, image: &ClusterImage, id: BrokerId) -> bool {
+        let broker = image.broker(id).map(|known| BrokerRef { id, epoch: known.epoch });
+        broker.is_none_or(|broker| self.sessions.is_disconnected(broker))
     }
 
     /// The node's static configuration.

@@ -131,7 +131,8 @@ impl Controller {
         }
         let random = (context.uuids)();
         let topic_id = undelete.map_or(TopicId::new(random), |it| it.topic_id.continuation(random));
-        let mut assignments = assignments(image, node, topic, topic_id)?;
+        let short_of_space = self.reports.short_of_space();
+        let mut assignments = assignments(image, &short_of_space, node, topic, topic_id)?;
         let mut leader_epoch = epoch_min(&configs);
         if let Some(undelete) = undelete {
             leader_epoch = leader_epoch.max(undelete.leader_epoch);
@@ -288,6 +289,7 @@ fn keep_only_first_in_sync(
 
 fn assignments(
     image: &ClusterImage,
+    short_of_space: &BTreeSet<BrokerId>,
     node: &NodeConfig,
     topic: &CreatableTopic,
     topic_id: TopicId,
@@ -319,7 +321,7 @@ fn assignments(
         ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, why)
     };
     let partitions = usize::try_from(partitions).unwrap_or(0);
-    let placed = place(image, partitions, factor, seed(topic_id, 0))
+    let placed = place(image, short_of_space, partitions, factor, seed(topic_id, 0))
         .map_err(|error| unable(error.message.as_deref().unwrap_or_default()))?;
     placed
         .into_iter()

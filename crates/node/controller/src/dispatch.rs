@@ -3,6 +3,7 @@
 use crate::command::{Command, DecideContext, Decision, Reply};
 use crate::controller::Controller;
 use crate::reassignment::list_reassignments;
+use crate::received_reports::BrokerReports;
 use keld_metadata::{ClusterImage, MetadataRecord};
 use keld_wire::metadata_records::NoOpRecord;
 
@@ -19,6 +20,7 @@ impl Controller {
         match command {
             Command::Activate { bootstrap, in_transaction } => {
                 self.sessions.activate(image, self.node_id, context.now);
+                self.reports = BrokerReports::default();
                 self.periodic.activate(context.now);
                 self.activate(image, bootstrap, in_transaction)
             }

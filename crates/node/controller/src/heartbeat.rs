@@ -11,6 +11,7 @@
 //! ```
 
 use crate::api_error::ApiError;
+use crate::broker_report::BrokerReport;
 use crate::command::{BrokerRef, DecideContext};
 use crate::controller::Controller;
 use keld_metadata::{BrokerRegistration, ClusterImage, VersionedRecord};
@@ -78,6 +79,11 @@ impl Controller {
         if let Some(cordoned) = &request.cordoned_log_dirs {
             let cordoned: Vec<_> = cordoned.iter().copied().map(DirectoryId::new).collect();
             records.extend(Self::cordoned_change(image, known, &cordoned));
+        }
+        self.reports.insert(broker, BrokerReport::of(request), context.now);
+        // Other records would outdate `image`. The next heartbeat repeats the report.
+        if next == State::Unfenced && records.is_empty() {
+            records = self.elect_by_logs(image, broker.id, context.now)?;
         }
         if next == State::ControlledShutdown {
             // Without new records, the other brokers have nothing to catch up to.

@@ -5,12 +5,13 @@
 //! it. The caller appends the records to the metadata log as one batch, and sends the reply
 //! once they are committed and applied. Validation and error messages match Apache Kafka 4.4.0.
 //!
-//! Broker heartbeat sessions are kept in memory only and reset by [`Command::Activate`].
+//! Broker heartbeat sessions and reports are kept in memory only and reset by [`Command::Activate`].
 
 mod acls;
 mod activation;
 mod alter_partition;
 mod api_error;
+mod broker_report;
 mod brokers;
 mod client_quotas;
 mod command;
@@ -25,17 +26,22 @@ mod heartbeat;
 mod heartbeat_sessions;
 mod link_kerberos;
 mod log_directories;
+mod log_election;
 mod mirrors;
 mod partition_change;
 mod partitions;
 mod periodic_schedule;
 mod periodic_tasks;
 mod reassignment;
+mod received_reports;
 mod replica_placement;
 mod scram;
 mod topics;
 
 pub use api_error::ApiError;
+pub use broker_report::{
+    BrokerReport, LogSummary, REPORTS_FEATURE, ReplicaReport, controllers_support_reports,
+};
 pub use command::{
     BrokerRef, Command, DecideContext, Decision, ProducerIdBlock, Reply, Token, TokenCommand,
 };

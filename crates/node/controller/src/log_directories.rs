@@ -1,10 +1,11 @@
 //! Log directory failures and AssignReplicasToDirs.
 
 use crate::api_error::ApiError;
+use crate::broker_report::REPORTS_FEATURE;
 use crate::command::BrokerRef;
 use crate::controller::Controller;
 use crate::partition_change::{Election, PartitionChange, PartitionContext};
-use crate::partitions::{BrokerEvent, RulesResolver, has_online_directory, versioned};
+use crate::partitions::{BrokerEvent, RulesResolver, can_lead, has_online_directory, versioned};
 use crate::replica_placement::{default_directory, is_active};
 use keld_metadata::{ClusterImage, MetadataRecord, VersionedRecord};
 use keld_types::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, PartitionIndex, TopicId};
@@ -111,6 +112,14 @@ impl Controller {
         let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         if !partition.replicas.contains(&broker) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        // A Keld broker names the lost directory to let a replica on a sick disk step aside. The
+        // last good replica must stay, and only the controller can decide which one that is.
+        let steps_aside = target == DirectoryId::LOST
+            && image.broker(broker).is_some_and(|it| it.features.contains_key(REPORTS_FEATURE));
+        let is_successor = |id: &BrokerId| *id != broker && can_lead(image, partition, *id);
+        if steps_aside && !partition.isr.iter().any(is_successor) {
+            return Err(ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE);
         }
         let rules = rules.of(topic, partition);
         // If the replica's old directory is lost, the new one is empty or holds a copy of unknown

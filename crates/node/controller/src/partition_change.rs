@@ -14,6 +14,9 @@ pub(crate) struct ChangeRules {
     pub(crate) min_isr: usize,
     /// Whether an out-of-sync replica may become the leader (`unclean.leader.election.enable`).
     pub(crate) unclean_election: bool,
+    /// Whether the last known ELR lists the restarted replicas, whose logs decide the election
+    /// (`log_election`). Otherwise it holds only the last leader, as in Apache Kafka.
+    pub(crate) compares_logs: bool,
 }
 
 impl ChangeRules {
@@ -62,7 +65,7 @@ pub(crate) struct PartitionChange<'a> {
     /// Replicas that a reassignment is adding.
     pub(crate) adding: Vec<BrokerId>,
     /// The broker, if any, whose replica may have lost acknowledged records, and so must not be an
-    /// eligible leader replica (ELR).
+    /// eligible leader replica (ELR). It has restarted, or, with `directory`, lost its log.
     pub(crate) unclean_replica: Option<BrokerId>,
     /// The broker whose replica this partition change assigns to another log directory, and the id
     /// of that directory.
@@ -148,7 +151,14 @@ impl<'a> PartitionChange<'a> {
         {
             record.leader = partition.leader.get();
         }
-        self.note_last_leader(&mut record);
+        if rules.compares_logs {
+            let last_known = self.target_last_known(leader, &elr, unclean);
+            if last_known != partition.last_known_elr {
+                record.last_known_elr = Some(plain(&last_known));
+            }
+        } else {
+            self.note_last_leader(&mut record, leader);
+        }
         self.assign(&mut record, default_directory);
         if self.recovery_state != partition.leader_recovery_state {
             record.leader_recovery_state = self.recovery_state.id();
@@ -220,28 +230,62 @@ impl<'a> PartitionChange<'a> {
             return (id, false);
         }
         if self.subject.rules.elr_enabled
+            && !self.subject.rules.compares_logs
             && elr.is_empty()
             && self.isr.is_empty()
-            && let [last] = partition.last_known_elr[..]
+            && let [last, ..] = partition.last_known_elr[..]
             && is_acceptable(last)
         {
             return (last, true);
         }
-        let any = || self.replicas.iter().copied().find(|id| is_acceptable(*id));
+        let last_known = partition.last_known_elr.iter().filter(|id| self.replicas.contains(id));
+        let last_known = last_known.filter(|_| self.subject.rules.compares_logs);
+        let any = || last_known.chain(&self.replicas).copied().find(|id| is_acceptable(*id));
         match (self.election == Election::Unclean).then(any).flatten() {
             Some(id) => (id, true),
             None => (BrokerId::NONE, false),
         }
     }
 
-    fn note_last_leader(&self, record: &mut PartitionChangeRecord) {
+    /// Computes the last known ELR: the last leader while there is none, and the replicas that left
+    /// the ISR or ELR through an unclean restart after the high watermark had stopped.
+    fn target_last_known(
+        &self,
+        leader: BrokerId,
+        elr: &[BrokerId],
+        is_unclean_election: bool,
+    ) -> Vec<BrokerId> {
+        let PartitionContext { partition, rules, .. } = self.subject;
+        if is_unclean_election || self.isr.len() >= rules.min_isr {
+            return Vec::new();
+        }
+
+        let has_leader = leader != BrokerId::NONE;
+        let last_leader = Some(partition.leader).filter(|_| !has_leader);
+        let was_eligible = |id: &BrokerId| partition.isr.contains(id) || partition.elr.contains(id);
+        let restarted = self.unclean_replica.filter(was_eligible);
+        let emptied = self.unclean_replica.filter(|_| self.directory.is_some());
+
+        let mut last_known = Vec::new();
+        for id in last_leader.iter().chain(&partition.last_known_elr).chain(&restarted) {
+            let is_listed =
+                last_known.contains(id) || self.isr.contains(id) || has_leader && elr.contains(id);
+            if self.replicas.contains(id) && !is_listed && Some(*id) != emptied {
+                last_known.push(*id);
+            }
+        }
+        last_known
+    }
+
+    fn note_last_leader(&self, record: &mut PartitionChangeRecord, leader: BrokerId) {
         let PartitionContext { partition, rules, .. } = self.subject;
         if !rules.elr_enabled {
             return;
         }
-        if record.leader == BrokerId::NONE.get() && partition.last_known_elr.is_empty() {
+        let is_news = partition.last_known_elr.is_empty() || partition.leader != BrokerId::NONE;
+        if record.leader == BrokerId::NONE.get() && is_news {
             record.last_known_elr = Some(vec![partition.leader.get()]);
-        } else if record.leader >= 0 && !partition.last_known_elr.is_empty() {
+        } else if leader != BrokerId::NONE && !partition.last_known_elr.is_empty() {
             record.last_known_elr = Some(Vec::new());
         }
     }

@@ -2,6 +2,7 @@
 //! when a broker's state changes.
 
 use crate::api_error::ApiError;
+use crate::broker_report::{REPORTS_FEATURE, controllers_support_reports};
 use crate::controller::Controller;
 use crate::partition_change::{ChangeRules, PartitionChange, PartitionContext};
 use crate::replica_placement::{default_directory, is_active};
@@ -74,7 +75,7 @@ impl Controller {
                 let rules = rules.of(topic, partition);
                 let subject =
                     PartitionContext { topic_id: topic.id, index: *index, partition, rules };
-                records.extend(change(image, event, subject));
+                records.extend(change(image, event, subject, &|id| self.is_silent(image, id)));
             }
         }
         Ok(())
@@ -88,11 +89,14 @@ pub(crate) struct RulesResolver<'a> {
     image: &'a ClusterImage,
     node: Arc<NodeConfig>,
     last: Option<(TopicId, TopicConfig)>,
+    /// Whether every controller that may become active understands a list of last known replicas.
+    controllers_compare_logs: bool,
 }
 
 impl<'a> RulesResolver<'a> {
     pub(crate) fn new(image: &'a ClusterImage, node: Arc<NodeConfig>) -> Self {
-        Self { image, node, last: None }
+        let controllers_compare_logs = controllers_support_reports(image);
+        Self { image, node, last: None, controllers_compare_logs }
     }
 
     pub(crate) fn of(
@@ -106,9 +110,15 @@ impl<'a> RulesResolver<'a> {
             (topic.id, TopicConfig::resolve(&self.node, &overrides))
         });
         let min_isr = usize::try_from(config.min_insync_replicas).unwrap_or(1);
+        let elr_enabled = self.image.features.is_elr_enabled();
+        let mut brokers = partition.replicas.iter().filter_map(|id| self.image.broker(*id));
         ChangeRules {
+            compares_logs: elr_enabled
+                && self.controllers_compare_logs
+                && partition.replicas.len() > 1
+                && brokers.all(|broker| broker.features.contains_key(REPORTS_FEATURE)),
             version: self.image.features.metadata_version(),
-            elr_enabled: self.image.features.is_elr_enabled(),
+            elr_enabled,
             min_isr: min_isr.min(partition.replicas.len()),
             unclean_election: config.unclean_leader_election_enable,
         }
@@ -154,17 +164,35 @@ fn change(
     image: &ClusterImage,
     event: BrokerEvent,
     subject: PartitionContext<'_>,
+    is_silent: &dyn Fn(BrokerId) -> bool,
 ) -> Option<VersionedRecord> {
-    let partition = subject.partition;
+    let PartitionContext { partition, rules, .. } = subject;
+    let leaves = |broker: &BrokerId| [event.removed, event.unclean].contains(&Some(*broker));
+    let mut isr: Vec<BrokerId> =
+        partition.isr.iter().copied().filter(|broker| !leaves(broker)).collect();
+
+    // After an outage of all nodes, the rest of the ISR may never return. Moving it to the ELR
+    // stops the high watermark, so that the restarted replica remains a candidate. A silent broker
+    // that is alive is elected with its next heartbeat.
+    let is_doubtful = |broker: BrokerId| {
+        rules.compares_logs
+            && !rules.unclean_election
+            && Some(broker) != event.added
+            && is_silent(broker)
+    };
+    if event.unclean.is_some() && isr.iter().copied().all(is_doubtful) {
+        isr.clear();
+    }
+
+    let has_isr = !isr.is_empty();
     let is_acceptable = |broker: BrokerId| {
-        Some(broker) != event.removed
-            && Some(broker) != event.unclean
+        !leaves(&broker)
             && (Some(broker) == event.added || is_active(image, broker))
             && has_online_directory(image, broker, partition.directory(broker))
+            && (has_isr || !is_doubtful(broker))
     };
-    let leaves = |broker: &BrokerId| [event.removed, event.unclean].contains(&Some(*broker));
     let change = PartitionChange {
-        isr: partition.isr.iter().copied().filter(|broker| !leaves(broker)).collect(),
+        isr,
         unclean_replica: event.unclean,
         ..PartitionChange::new(subject, subject.rules.election())
     };

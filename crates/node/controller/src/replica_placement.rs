@@ -65,9 +65,11 @@ fn drained_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
 /// Places the replicas of new partitions round-robin over racks and brokers, like Kafka's
 /// `StripedReplicaPlacer`. `seed` picks the first rack and broker, and each further partition
 /// starts at the next ones. A partition's replicas span as many racks as possible. Its first
-/// replica is on an unfenced broker, and fenced brokers come last.
+/// replica is on an unfenced broker, and fenced brokers come last. Drained brokers and those that
+/// are `short_of_space` get replicas only if the others are too few.
 pub(crate) fn place(
     image: &ClusterImage,
+    short_of_space: &BTreeSet<BrokerId>,
     partitions: usize,
     replication_factor: i16,
     seed: u64,
@@ -79,7 +81,11 @@ pub(crate) fn place(
              positive."
         ));
     };
-    let mut racks = Racks::new(image, Random(seed), &drained_brokers(image));
+    let drained = drained_brokers(image);
+    let mut racks = Racks::new(image, Random(seed), &(&drained | short_of_space));
+    if racks.unfenced < factor {
+        racks = Racks::new(image, Random(seed), &drained);
+    }
     if racks.unfenced < factor {
         // Draining a broker must not make a topic's creation fail, or leave it under-replicated.
         racks = Racks::new(image, Random(seed), &BTreeSet::new());

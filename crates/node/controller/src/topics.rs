@@ -98,7 +98,7 @@ impl Controller {
         }
         let mut records = Vec::new();
         for topic in request.topics.iter().filter(|topic| seen.get(&topic.name) == Some(&1)) {
-            let result = match added_partitions(image, topic) {
+            let result = match added_partitions(image, &self.reports.short_of_space(), topic) {
                 Ok(added) if records.len() + added.len() > RECORDS_PER_REQUEST_MAX => {
                     let why = "Excessively large number of partitions per request.";
                     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, why))
@@ -191,6 +191,7 @@ fn unknown_topic_id() -> ApiError {
 
 fn added_partitions(
     image: &ClusterImage,
+    short_of_space: &BTreeSet<BrokerId>,
     request: &CreatePartitionsTopic,
 ) -> Result<Vec<VersionedRecord>, ApiError> {
     let topic = image
@@ -225,7 +226,7 @@ fn added_partitions(
         let why = "Excessively large number of partitions per request.";
         return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, why));
     }
-    let assignments = new_assignments(image, topic, request, additional)?;
+    let assignments = new_assignments(image, short_of_space, topic, request, additional)?;
     let (version, elr) = (image.features.metadata_version(), image.features.is_elr_enabled());
     let factor = replication_factor(topic);
     let first = i32::try_from(has).unwrap_or(i32::MAX);
@@ -254,6 +255,7 @@ fn replication_factor(topic: &TopicImage) -> usize {
 
 fn new_assignments(
     image: &ClusterImage,
+    short_of_space: &BTreeSet<BrokerId>,
     topic: &TopicImage,
     request: &CreatePartitionsTopic,
     additional: usize,
@@ -262,7 +264,7 @@ fn new_assignments(
     let has = topic.partitions.len();
     let Some(given) = &request.assignments else {
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        return place(image, additional, factor, seed(topic.id, has));
+        return place(image, short_of_space, additional, factor, seed(topic.id, has));
     };
     given
         .iter()

@@ -7,7 +7,8 @@ use crate::delayed_fetch::Waiters;
 use crate::fetch_session_notifier::SessionWatchers;
 use crate::isr::IsrChange;
 use crate::replication_context::{BrokerStatus, ReplicationContext};
-use keld_types::{BrokerEpoch, BrokerId, InjectedBug, Offset};
+use keld_metadata::PartitionRegistration;
+use keld_types::{BrokerEpoch, BrokerId, DirectoryId, InjectedBug, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
@@ -41,6 +42,8 @@ pub struct RemoteReplica {
     pub last_caught_up_ms: i64,
     /// The broker epoch of the follower's last fetch.
     pub broker_epoch: Option<BrokerEpoch>,
+    /// The follower's log directory, according to the cluster metadata.
+    directory: Option<DirectoryId>,
 }
 
 /// The information that a follower reports about itself in a Fetch request to the leader.
@@ -84,6 +87,7 @@ impl RemoteReplica {
             last_fetch_ms: NEVER_MS,
             last_caught_up_ms: NEVER_MS,
             broker_epoch: None,
+            directory: None,
         }
     }
 
@@ -93,13 +97,15 @@ impl RemoteReplica {
         self.log_end == leader_end || now_ms - self.last_caught_up_ms <= lag_max_ms
     }
 
-    /// Whether the broker is eligible for the ISR: not fenced, not shutting down, and fetching with
-    /// its registered broker epoch (KIP-903).
-    pub(crate) fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
+    /// Whether the broker is eligible for the ISR: not fenced, not shutting down, fetching with
+    /// its registered broker epoch (KIP-903), and with the replica's log directory online.
+    pub(crate) fn is_eligible(&self, brokers: &dyn ReplicationContext) -> bool {
+        let status = brokers.broker(self.id);
         let (Some(fetched), Some(status)) = (self.broker_epoch, status) else { return false };
         !status.is_fenced
             && !status.is_shutting_down
             && (fetched == NO_EPOCH || fetched == status.epoch)
+            && brokers.is_online(self.id, self.directory)
     }
 
     /// Returns the broker epoch that the leader reports for this follower in an AlterPartition
@@ -144,7 +150,11 @@ impl RemoteReplica {
         let then_ms = if in_sync { now_ms } else { NEVER_MS };
         self.last_caught_up_ms = then_ms;
         if is_new_leader {
-            *self = Self { last_caught_up_ms: then_ms, ..Self::new(self.id) };
+            *self = Self {
+                last_caught_up_ms: then_ms,
+                directory: self.directory,
+                ..Self::new(self.id)
+            };
         } else {
             // An out-of-sync follower must fetch before it can rejoin the ISR.
             self.last_fetch_leader_end = epoch_start;
@@ -171,17 +181,25 @@ impl Followers {
         self.replicas.iter_mut().find(|replica| replica.id == id)
     }
 
-    /// Updates the list of followers to the assignment `replicas`, keeping the state of the
+    /// Updates the list of followers to those of `registration`, keeping the state of the
     /// followers that remain. If there were no followers before, the sizes of the uncommitted
     /// appends were not tracked and count as unknown.
-    pub(crate) fn assign(&mut self, local: BrokerId, replicas: &[BrokerId], log_end: Offset) {
-        let others = || replicas.iter().filter(|id| **id != local);
+    pub(crate) fn assign(
+        &mut self,
+        local: BrokerId,
+        registration: &PartitionRegistration,
+        log_end: Offset,
+    ) {
+        let others = || registration.replicas.iter().filter(|id| **id != local);
         let was_empty = self.is_empty();
         self.replicas.retain(|held| others().any(|id| *id == held.id));
         for id in others() {
             if self.get(*id).is_none() {
                 self.replicas.push(RemoteReplica::new(*id));
             }
+        }
+        for replica in &mut self.replicas {
+            replica.directory = registration.directory(replica.id);
         }
         self.replicas.sort_by_key(|replica| replica.id);
         if self.replicas.is_empty() {
@@ -268,7 +286,7 @@ impl Followers {
                     let (now_ms, lag_max_ms) =
                         *times.get_or_insert_with(|| (brokers.now_ms(), brokers.lag_max_ms()));
                     replica.is_caught_up(leader_end, now_ms, lag_max_ms)
-                        && replica.is_eligible(brokers.broker(replica.id))
+                        && replica.is_eligible(brokers)
                 });
             if counts && !self.is_left_out(replica.id) {
                 target = replica.log_end;

@@ -23,6 +23,7 @@
 
 mod journal_routing;
 mod linger;
+mod running_rounds;
 mod segment_syncs;
 mod write_cost;
 

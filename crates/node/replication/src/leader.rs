@@ -220,7 +220,7 @@ impl Partition {
             && !leadership.isr.contains(&id)
             && replica.log_end >= log.high_watermark()
             && replica.log_end >= leadership.epoch_start
-            && replica.is_eligible(brokers.broker(id));
+            && replica.is_eligible(&*brokers);
         if !may_join {
             return None;
         }

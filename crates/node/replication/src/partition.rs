@@ -219,7 +219,7 @@ impl Partition {
                 replicas: registration.replicas.len(),
             });
             let local = state.local;
-            state.followers.assign(local, &registration.replicas, log_end);
+            state.followers.assign(local, registration, log_end);
             // A newer partition epoch resolves the pending ISR change. A late or repeated copy of
             // the registration it was based on does not, because the controller may be applying the
             // change now.

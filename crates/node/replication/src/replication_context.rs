@@ -1,7 +1,7 @@
 //! The interface through which a partition queries broker metadata and proposes ISR changes.
 
 use crate::isr::{IsrChange, IsrProposer};
-use keld_types::{BrokerEpoch, BrokerId};
+use keld_types::{BrokerEpoch, BrokerId, DirectoryId};
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -21,6 +21,9 @@ pub struct BrokerStatus {
 pub trait ReplicationContext: Send + Sync + Debug {
     /// The state of a broker, or `None` if it is not registered.
     fn broker(&self, id: BrokerId) -> Option<BrokerStatus>;
+
+    /// Whether `directory`, the log directory of a replica on broker `id`, is online.
+    fn is_online(&self, id: BrokerId, directory: Option<DirectoryId>) -> bool;
 
     /// This broker's epoch.
     fn local_epoch(&self) -> BrokerEpoch;

@@ -11,8 +11,9 @@
 //! Other components observe the state through [`Lifecycle::watch`]. The node serves clients once it
 //! has caught up.
 //!
-//! A heartbeat is sent early when the controller connection breaks, when the controller changes, or
-//! when another broker's controlled shutdown waits for this broker's metadata offset.
+//! A heartbeat is sent early when the controller connection breaks, when the controller changes,
+//! when another broker's controlled shutdown waits for this broker's metadata offset, when an
+//! election may wait for this broker's logs, or when `cordoned.log.dirs` changes.
 //!
 //! The broker epoch belongs to this process, not to an earlier or later incarnation in the metadata
 //! ([`NodeContext::broker_epoch`](crate::common::node_context::NodeContext::broker_epoch)).
@@ -22,10 +23,12 @@ use crate::common::node_context::{NodeContext, NodeContextWriter};
 use crate::controller_client::ControllerClient;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;
+use crate::membership::disk_watch::DiskWatch;
+use crate::membership::leaderless_replicas::LeaderlessReplicas;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::registration::Registration;
 use crate::network::listeners::Listeners;
-use keld_controller::{ApiError, BrokerRef, Command, Reply};
+use keld_controller::{ApiError, BrokerRef, BrokerReport, Command, Reply};
 use keld_metadata::ClusterImage;
 use keld_quorum::{ActiveController, QuorumError, QuorumHandle};
 use keld_types::{BrokerEpoch, DirectoryId, ErrorCode, Offset};
@@ -79,6 +82,8 @@ pub(crate) struct LifecycleParts {
     pub(crate) moves: Arc<DirectoryMoves>,
     pub(crate) lease: Arc<LeaseKeeper>,
     pub(crate) failure: Arc<Failure>,
+    pub(crate) disks: Arc<DiskWatch>,
+    pub(crate) leaderless: LeaderlessReplicas,
 }
 
 /// Drives this broker through its lifecycle states.
@@ -165,6 +170,8 @@ enum HeartbeatResult {
 struct HeartbeatTriggers {
     published: watch::Receiver<Offset>,
     controllers: watch::Receiver<ActiveController>,
+    /// The directories that were cordoned at the last heartbeat.
+    cordoned: Vec<DirectoryId>,
 }
 
 impl Lifecycle {
@@ -187,6 +194,8 @@ impl Lifecycle {
         if is_new && !self.register_broker().await {
             return;
         }
+        let watch_disks = Arc::clone(&self.parts.disks).run();
+        self.node_context.env.spawn.spawn("disk watch", Box::pin(watch_disks));
         self.keep_session(is_new).await;
     }
 
@@ -318,8 +327,10 @@ impl Lifecycle {
         let mut triggers = HeartbeatTriggers {
             published: self.node_context.watch_published(),
             controllers: self.parts.quorum.watch_controller(),
+            cordoned: Vec::new(),
         };
         loop {
+            triggers.cordoned = self.parts.logs.cordoned_ids();
             let config = self.node_context.config();
             let controller = triggers.controllers.borrow_and_update().clone();
             let interval_ms = config.replication.broker_heartbeat_interval_ms;
@@ -392,8 +403,12 @@ impl Lifecycle {
                     until = until.min(soon);
                 }
                 _ = triggers.published.changed() => {
+                    if self.parts.logs.cordoned_ids() != triggers.cordoned {
+                        return true;
+                    }
                     let standing = *self.standing.borrow();
-                    let is_awaited = matches!(standing, BrokerState::Fenced | BrokerState::CaughtUp)
+                    let is_awaited = self.parts.leaderless.update(&self.node_context.image())
+                        || matches!(standing, BrokerState::Fenced | BrokerState::CaughtUp)
                         || self.is_another_leaving();
                     if is_awaited {
                         until = until.min(soon);
@@ -423,7 +438,7 @@ impl Lifecycle {
         let image = self.node_context.image();
         let has_cordoned = image.features.metadata_version().has_cordoned_directories();
         let cordoned = || self.parts.logs.cordoned_ids().into_iter().map(|id| id.uuid()).collect();
-        let request = BrokerHeartbeatRequest {
+        let mut request = BrokerHeartbeatRequest {
             broker_id: broker.id.get(),
             broker_epoch: broker.epoch.get(),
             current_metadata_offset: image.provenance.offset.get(),
@@ -433,6 +448,13 @@ impl Lifecycle {
             cordoned_log_dirs: has_cordoned.then(cordoned),
             ..BrokerHeartbeatRequest::default()
         };
+        // Only the metadata after this process's registration describes its replicas.
+        if image.broker(broker.id).is_some_and(|known| known.epoch == epoch && known.is_active()) {
+            self.parts.leaderless.update(&image);
+            let is_short_of_space = self.parts.disks.is_short_of_space();
+            let replicas = self.parts.leaderless.reports();
+            BrokerReport { is_short_of_space, replicas }.add_to(&mut request);
+        }
         let sent_at = self.node_context.env.clock.monotonic();
         match self.parts.controller.decide_within(Command::Heartbeat(request), timeout).await {
             Reply::Heartbeat(answer) => {

@@ -4,7 +4,8 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::network::listeners::Listeners;
 use keld_config::Listener;
-use keld_controller::supported_features;
+use keld_controller::{REPORTS_FEATURE, supported_features};
+use keld_metadata::VersionRange;
 use keld_types::BrokerEpoch;
 use keld_wire::Str;
 use keld_wire::messages::BrokerRegistrationRequest;
@@ -39,7 +40,7 @@ impl Registration {
                     ..record::ControllerEndpoint::default()
                 })
                 .collect(),
-            features: supported_features()
+            features: features()
                 .map(|(name, range)| record::ControllerFeature {
                     name: Str::from(name),
                     min_supported_version: range.min,
@@ -68,7 +69,7 @@ impl Registration {
                     ..request::Listener::default()
                 })
                 .collect(),
-            features: supported_features()
+            features: features()
                 .map(|(name, range)| request::Feature {
                     name: Str::from(name),
                     min_supported_version: range.min,
@@ -83,6 +84,11 @@ impl Registration {
             ..BrokerRegistrationRequest::default()
         }
     }
+}
+
+/// The features in a registration: Kafka's, and the one that marks the node as exchanging reports.
+fn features() -> impl Iterator<Item = (&'static str, VersionRange)> {
+    supported_features().chain([(REPORTS_FEATURE, VersionRange { min: 0, max: 1 })])
 }
 
 fn host(listener: &Listener) -> Str {

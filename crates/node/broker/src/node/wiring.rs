@@ -20,6 +20,8 @@ use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::schema_validation_settings::SchemaRules;
 use crate::links::Links;
+use crate::membership::disk_watch::DiskWatch;
+use crate::membership::leaderless_replicas::LeaderlessReplicas;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::lifecycle::{Lifecycle, LifecycleParts};
 use crate::membership::liveness::Liveness;
@@ -51,7 +53,7 @@ use crate::tiering::status::StatusSource;
 use keld_object_store::ObjectStore;
 use keld_quorum::QuorumHandle;
 use keld_replication::{DirtyPartitions, GroupCommitters, TailCaches};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// The components that depend on no partition: networking, security and the controller client.
 pub(super) struct Base {
@@ -176,6 +178,7 @@ impl DataPlane {
             controller: Arc::clone(&base.controller),
             logs: Arc::clone(&logs),
             partitions: Arc::clone(&partitions),
+            impaired: Mutex::default(),
         });
         let moves = Arc::new(DirectoryMoves::new(MoveParts {
             node_context: Arc::clone(&base.node_context),
@@ -282,7 +285,18 @@ impl Coordinators {
 
 impl Membership {
     pub(super) fn new(base: &Base, data_plane: &DataPlane) -> Self {
+        let disks = Arc::new(DiskWatch {
+            node_context: Arc::clone(&base.node_context),
+            logs: Arc::clone(&data_plane.logs),
+            partitions: Arc::clone(&data_plane.partitions),
+            committers: Arc::clone(&data_plane.committers),
+            assignments: Arc::clone(&data_plane.assignments),
+            nearly_full: Mutex::default(),
+        });
+        let local = base.node_context.config().node_id;
         let lifecycle = Arc::new(Lifecycle::new(LifecycleParts {
+            disks,
+            leaderless: LeaderlessReplicas::new(local, Arc::clone(&data_plane.partitions)),
             writer: base.writer.clone(),
             controller: Arc::clone(&base.controller),
             quorum: base.quorum.clone(),

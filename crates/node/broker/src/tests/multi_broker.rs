@@ -11,9 +11,11 @@ mod idle_partitions;
 mod lease;
 mod list_offsets;
 mod lost_records;
+mod outage;
 mod read_your_writes;
 mod registration;
 mod replication;
+mod sick_disks;
 mod throttles;
 mod transactions;
 

@@ -14,7 +14,7 @@
 //! alone.
 
 mod clients;
-mod disk_and_clock;
+pub(super) mod disk_and_clock;
 #[cfg(debug_assertions)]
 mod injected_bugs;
 mod links;

@@ -50,6 +50,10 @@ impl ReplicationContext for Known {
         self.world.brokers.lock().unwrap().get(&id.get()).copied()
     }
 
+    fn is_online(&self, _: BrokerId, _: Option<DirectoryId>) -> bool {
+        true
+    }
+
     fn local_epoch(&self) -> BrokerEpoch {
         self.broker(BrokerId::new(self.local)).map_or(BrokerEpoch::new(-1), |known| known.epoch)
     }

@@ -26,6 +26,8 @@ pub struct ReplicationConfig {
     pub high_watermark_checkpoint_interval_ms: i64,
     /// The lag time after which a follower is removed from the ISR.
     pub replica_lag_time_max_ms: i64,
+    /// The duration of a disk sync after which the replicas on that disk step aside. 0 is never.
+    pub disk_stall_timeout_ms: i32,
     /// The per-partition size limit of a follower fetch.
     pub replica_fetch_max_bytes: i32,
     /// The total size limit of a follower fetch response.
@@ -96,6 +98,7 @@ impl ReplicationConfig {
             high_watermark_checkpoint_interval_ms: parsed
                 .long("replica.high.watermark.checkpoint.interval.ms"),
             replica_lag_time_max_ms: parsed.long("replica.lag.time.max.ms"),
+            disk_stall_timeout_ms: parsed.int("keld.disk.stall.timeout.ms"),
             replica_fetch_max_bytes: parsed.int("replica.fetch.max.bytes"),
             replica_fetch_response_max_bytes: parsed.int("replica.fetch.response.max.bytes"),
             replica_fetch_min_bytes: parsed.int("replica.fetch.min.bytes"),

@@ -15,8 +15,8 @@ use keld_wire::messages::AssignReplicasToDirsRequest;
 use keld_wire::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of replica-to-directory assignments per AssignReplicasToDirs request, as in
 /// Kafka.
@@ -29,9 +29,35 @@ pub(crate) struct Assignments {
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
+    /// The directories that cannot take writes for now. Their replicas may be assigned to the lost
+    /// directory on purpose.
+    pub(crate) impaired: Mutex<BTreeSet<DirectoryId>>,
 }
 
 impl Assignments {
+    fn impaired(&self) -> MutexGuard<'_, BTreeSet<DirectoryId>> {
+        self.impaired.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets whether the replicas of `directory` that have stepped aside are left there.
+    pub(crate) fn set_impaired(&self, directory: DirectoryId, is_impaired: bool) {
+        match is_impaired {
+            true => self.impaired().insert(directory),
+            false => self.impaired().remove(&directory),
+        };
+    }
+
+    /// Sends assignments that the controller may refuse, and that the caller repeats.
+    pub(crate) async fn try_assign(&self, assignments: &[(TopicIdPartition, DirectoryId)]) {
+        for part in assignments.chunks(ASSIGNMENTS_MAX) {
+            for (replica, result) in self.assign(part).await {
+                if let Err(error) = result {
+                    tracing::debug!(%replica, %error, "the directory assignment was refused");
+                }
+            }
+        }
+    }
+
     /// For the partitions that a metadata update changed, reports to the controller any replica
     /// that is not in its assigned log directory.
     pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta) {
@@ -87,7 +113,9 @@ impl Assignments {
         let registered = image.partition(replica)?.directory(local)?;
         let topic = self.partitions.topic_by_id(replica.topic_id)?;
         let path = topic.partition(replica.partition)?.log_dir()?;
-        self.logs.id_of(&path).filter(|found| *found != registered)
+        let found = self.logs.id_of(&path)?;
+        let is_aside = registered == DirectoryId::LOST && self.impaired().contains(&found);
+        (found != registered && !is_aside).then_some(found)
     }
 
     /// Sends directory assignments to the controller and returns each result.

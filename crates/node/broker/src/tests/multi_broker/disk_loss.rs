@@ -56,16 +56,16 @@ fn pair(elr: bool) -> Cluster {
 
 impl Cluster {
     /// The records of `t-0` as a client reads them from its leader.
-    fn values(&self, broker: i32) -> Vec<String> {
+    pub(super) fn values(&self, broker: i32) -> Vec<String> {
         values(&self.ask(broker, fetch("t", vec![partition(0, 0)]), 11), 0, 0)
     }
 
-    fn leader(&self) -> i32 {
+    pub(super) fn leader(&self) -> i32 {
         self.partition(&self.controller.1, 0).unwrap().leader.get()
     }
 
     #[track_caller]
-    fn nobody_leads(&self) {
+    pub(super) fn nobody_leads(&self) {
         for _ in 0..100 {
             self.simulation.run_for(Duration::from_millis(50)).unwrap();
             assert_eq!(self.leader(), -1);

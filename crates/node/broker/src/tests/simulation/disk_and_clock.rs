@@ -9,9 +9,11 @@ use std::time::Duration;
 /// The faults injected into a simulated machine, a slow disk and clock skew. They can change while
 /// its node runs.
 #[derive(Debug, Default)]
-pub(super) struct Machine {
+pub(in crate::tests) struct Machine {
     /// The delay that is added to each operation of the simulated disk, in milliseconds.
     disk_ms: AtomicU64,
+    /// The delay that is added only to each round of partition syncs, in milliseconds.
+    sync_ms: AtomicU64,
     /// How far the simulated machine's wall clock is shifted from the true time, in milliseconds.
     wall_shift_ms: AtomicI64,
 }
@@ -32,7 +34,7 @@ struct SlowSpawn {
 impl Machine {
     /// The environment for a process on this simulated machine, with the machine's clock skew and
     /// disk delay applied.
-    pub(super) fn env(self: &Arc<Self>, process: &Process) -> Env {
+    pub(in crate::tests) fn env(self: &Arc<Self>, process: &Process) -> Env {
         let mut env = process.env().clone();
         env.clock = Arc::new(ShiftedClock { clock: env.clock, machine: Arc::clone(self) });
         env.spawn = Arc::new(SlowSpawn {
@@ -46,6 +48,10 @@ impl Machine {
     pub(super) fn slow_disk(&self, each: Duration) {
         let milliseconds = u64::try_from(each.as_millis()).unwrap();
         self.disk_ms.store(milliseconds, Ordering::Relaxed);
+    }
+
+    pub(in crate::tests) fn slow_sync(&self, each: Duration) {
+        self.sync_ms.store(u64::try_from(each.as_millis()).unwrap(), Ordering::Relaxed);
     }
 
     pub(super) fn shift_wall(&self, milliseconds: i64) {
@@ -69,8 +75,10 @@ impl Clock for ShiftedClock {
 
 impl SlowSpawn {
     /// The delay before a disk operation; `None` if the disk is not slow.
-    fn wait(&self) -> Option<BoxFuture<()>> {
-        let wait = Duration::from_millis(self.machine.disk_ms.load(Ordering::Relaxed));
+    fn wait(&self, name: &str) -> Option<BoxFuture<()>> {
+        let sync_ms =
+            if name == "commit" { self.machine.sync_ms.load(Ordering::Relaxed) } else { 0 };
+        let wait = Duration::from_millis(self.machine.disk_ms.load(Ordering::Relaxed) + sync_ms);
         (!wait.is_zero()).then(|| self.clock.sleep_until(self.clock.monotonic() + wait))
     }
 }
@@ -89,7 +97,7 @@ impl Spawn for SlowSpawn {
     }
 
     fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
-        let Some(wait) = self.wait() else { return self.spawn.blocking(name, work) };
+        let Some(wait) = self.wait(name) else { return self.spawn.blocking(name, work) };
         let (done, finished) = tokio::sync::oneshot::channel();
         let task = async move {
             wait.await;
@@ -104,7 +112,7 @@ impl Spawn for SlowSpawn {
     }
 
     fn urgent(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
-        let Some(wait) = self.wait() else { return self.spawn.urgent(name, work) };
+        let Some(wait) = self.wait(name) else { return self.spawn.urgent(name, work) };
         let task = async move {
             wait.await;
             work();

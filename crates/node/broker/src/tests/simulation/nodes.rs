@@ -113,6 +113,7 @@ pub(super) fn properties(id: i32, voters: RangeInclusive<i32>) -> Properties {
 pub(super) fn planned_properties(id: i32, plan: &Plan) -> Properties {
     let mut properties =
         properties(id, if id == SECOND { SECOND..=SECOND } else { plan.voters.clone() });
+    properties.set("keld.disk.stall.timeout.ms", "2000");
     if id > NODES && id != SECOND {
         properties.set("process.roles", "controller");
         properties.set("listeners", format!("CONTROLLER://{}:9093", host(id)));

@@ -489,6 +489,8 @@ impl World {
             }
             Fault::SlowDisk => {
                 let each = self.lasting(2, 400);
+                // A quarter of them hang for long enough that their replicas step aside.
+                let each = if each.as_millis() >= 300 { each * 12 } else { each };
                 self.slots[at].machine.slow_disk(each);
                 self.slots[at].heals_at = Some(until);
                 true

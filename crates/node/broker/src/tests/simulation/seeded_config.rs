@@ -30,7 +30,7 @@ pub(super) enum Fault {
     OneWay,
     /// Connections between two hosts are reset.
     Reset,
-    /// Every operation of a disk is slow.
+    /// Every operation of a disk is slow, or hangs for several seconds.
     SlowDisk,
     /// An operation of a disk fails.
     DiskError,

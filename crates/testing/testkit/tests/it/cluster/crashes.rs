@@ -129,6 +129,20 @@ fn all_nodes_are_killed_at_once() {
 }
 
 #[test]
+fn all_nodes_are_killed_at_once_and_one_stays_down() {
+    let mut stage = Stage::start(ClusterPlan::keld(3));
+    let ids = stage.cluster.ids();
+    ids.iter().for_each(|id| stage.cluster.kill(*id));
+    stage.cluster.restart_all(&ids[..2]);
+    stage
+        .cluster
+        .await_partitions("two replicas are in sync", &stage.topic, |state| state.isr == ids[..2]);
+    stage.flows();
+    stage.cluster.restart(ids[2]);
+    stage.finish();
+}
+
+#[test]
 fn all_nodes_are_stopped_one_after_the_other() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let brokers = stage.cluster.brokers();

@@ -62,37 +62,47 @@ fn list<T: ToString>(items: impl IntoIterator<Item = T>, last: &str) -> String {
 
 /// Reports offline partitions, grouped by the brokers that could restore them.
 pub(super) fn without_leader(snapshot: &ClusterSnapshot) -> Vec<Finding> {
-    let mut waiting: BTreeMap<BTreeSet<BrokerId>, Vec<TopicPartition>> = BTreeMap::new();
+    // The flag means that all of the brokers are needed, because their logs must be compared.
+    let mut waiting: BTreeMap<(BTreeSet<BrokerId>, bool), Vec<TopicPartition>> = BTreeMap::new();
     for (name, partition) in partitions(snapshot).filter(|(_, found)| found.leader.is_none()) {
         let eligible = partition.eligible_leader_replicas.iter().flatten();
         let mut needed: BTreeSet<BrokerId> =
             partition.isr.iter().chain(eligible).copied().collect();
-        if needed.is_empty() {
+        let has_eligible = !needed.is_empty();
+        if !has_eligible {
             needed.extend(partition.last_known_eligible.iter().flatten());
         }
-        waiting.entry(needed).or_default().push(name);
+        let needs_all = !has_eligible && needed.len() > 1;
+        waiting.entry((needed, needs_all)).or_default().push(name);
     }
     waiting
         .into_iter()
-        .map(|(needed, found)| {
+        .map(|((needed, needs_all), found)| {
             let what = format!(
                 "{} without a leader: reads and writes fail; {}",
                 plural(found.len(), "partition"),
                 match needed.len() {
                     0 => "no replica is known to have every record".to_owned(),
+                    _ if needs_all => format!(
+                        "brokers {} stopped uncleanly, and the election waits to compare their logs",
+                        list(&needed, "and")
+                    ),
                     _ => format!(
                         "only broker {} has every acknowledged record",
                         list(&needed, "or")
                     ),
                 }
             );
-            let runs = |id| snapshot.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
+            let runs = |id: &BrokerId| snapshot.brokers.get(id).is_some_and(|broker| !broker.is_fenced);
             let bring = match needed.len() {
                 0 => "start the brokers of its replicas".to_owned(),
                 _ if needed.iter().all(runs) => format!(
                     "the disk with these records is missing: mount it and restart broker {}",
                     list(&needed, "or")
                 ),
+                _ if needs_all => {
+                    format!("start broker {}", list(needed.iter().filter(|id| !runs(id)), "and"))
+                }
                 _ => format!("start broker {}", list(&needed, "or")),
             };
             let remedy = format!(
@@ -230,10 +240,10 @@ pub(super) fn out_of_sync(snapshot: &ClusterSnapshot) -> Vec<Finding> {
                 Finding::new(
                     Level::Warning,
                     format!(
-                        "{} of broker {id} offline because a log directory failed",
+                        "{} of broker {id} offline because a log directory failed, hangs or is full",
                         plural(failed.len(), "replica")
                     ),
-                    format!("repair the disk and restart broker {id}, or move the replicas away: `keld cluster drain {id}`"),
+                    format!("the log of broker {id} says which: repair a failed disk and restart the broker, while replicas on a hung or full disk return once it works; or move the replicas away: `keld cluster drain {id}`"),
                 )
                 .about(affected),
             );

@@ -4,7 +4,7 @@ use super::isr_changes::IsrChanges;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
 use keld_replication::{BrokerStatus, IsrChange, IsrProposer, Lease, ReplicationContext};
-use keld_types::{BrokerEpoch, BrokerId};
+use keld_types::{BrokerEpoch, BrokerId, DirectoryId};
 use std::sync::Arc;
 
 /// The node's implementation of [`ReplicationContext`].
@@ -35,6 +35,10 @@ impl ReplicationContext for NodeReplicationContext {
             is_fenced: broker.fenced,
             is_shutting_down: broker.in_controlled_shutdown,
         })
+    }
+
+    fn is_online(&self, id: BrokerId, directory: Option<DirectoryId>) -> bool {
+        self.node_context.image_now().broker(id).is_some_and(|broker| broker.has_online(directory))
     }
 
     fn local_epoch(&self) -> BrokerEpoch {

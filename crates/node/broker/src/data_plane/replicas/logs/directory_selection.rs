@@ -15,6 +15,7 @@
 //! In all other cases the replica is offline.
 
 use super::{LogDir, LogDirectories};
+use keld_env::DiskSpace;
 use keld_log::{DirectoryKind, LogConfig, LogDirectory, LogError, OpenLog, PartitionLog};
 use keld_metadata::PartitionRegistration;
 use keld_types::{
@@ -25,6 +26,11 @@ use std::path::PathBuf;
 /// The maximum number of paths listed in the warning about partition directories that are not
 /// assigned to this broker.
 const NAMED_MAX: usize = 10;
+
+/// Whether a volume has less than 5% of its space free, so that new replicas should go elsewhere.
+pub(crate) fn is_nearly_full(space: DiskSpace) -> bool {
+    space.usable_bytes < space.total_bytes / 20
+}
 
 /// A request to open a replica's log.
 #[derive(Clone, Debug)]
@@ -114,8 +120,8 @@ impl LogDirectories {
     /// Opens a partition's log in the log directory where it was found at startup. If none was
     /// found, creates the log. The order of preference is then the directory that
     /// AlterReplicaLogDirs requested, the one assigned in the metadata, and the one with the fewest
-    /// partitions. An existing partition directory with the same name but another topic id is
-    /// renamed as stray. Blocks.
+    /// partitions among those that are not nearly full. An existing partition directory with the
+    /// same name but another topic id is renamed as stray. Blocks.
     pub(crate) fn open_partition(
         &self,
         wanted: &OpenRequest,
@@ -175,7 +181,17 @@ impl LogDirectories {
         dir.directory.as_deref().ok_or_else(|| LogError::Offline { path: dir.path.clone() })
     }
 
+    /// Whether each of [`Self::dirs`] is nearly full. Empty if there is no choice to make. Blocks.
+    fn nearly_full(&self, wanted: &OpenRequest) -> Vec<bool> {
+        if self.dirs.len() < 2 || wanted.assigned.is_some_and(|id| !id.is_reserved()) {
+            return Vec::new();
+        }
+        let space = |dir: &LogDir| dir.directory.as_ref().filter(|_| dir.is_online())?.space().ok();
+        self.dirs.iter().map(|dir| space(dir).is_some_and(is_nearly_full)).collect()
+    }
+
     fn place_of(&self, wanted: &OpenRequest) -> Result<Placement, PlacementError> {
+        let nearly_full = self.nearly_full(wanted);
         let state = self.state();
         let found = state.found.get(&wanted.partition).map_or(&[][..], Vec::as_slice);
         let is_offline = |dir: &LogDir| dir.holds_partitions && !dir.is_online();
@@ -219,7 +235,7 @@ impl LogDirectories {
             .iter()
             .enumerate()
             .filter(|(_, dir)| usable(dir) && !dir.is_cordoned())
-            .min_by_key(|(index, _)| state.counts.get(*index).copied().unwrap_or(0))
+            .min_by_key(|(index, _)| (nearly_full.get(*index), state.counts.get(*index)))
             .map(|(index, _)| index);
         let index = preferred.or(here).or(fewest);
         index.map(Placement::Create).ok_or(PlacementError::NoDirectory)

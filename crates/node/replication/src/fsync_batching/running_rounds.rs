@@ -1,0 +1,23 @@
+//! Lets an observer find a round of disk syncs that does not end. Rounds record nothing for this:
+//! the observer compares samples.
+
+use super::{Committer, CommitterRole, GroupCommitters, Phase, locked};
+use keld_env::Monotonic;
+use std::path::Path;
+
+impl GroupCommitters {
+    /// Identifies the round that each of the two committers of log directory `dir` is running, by
+    /// the time at which its previous round ended. `None` for a committer that runs none.
+    pub fn running_rounds(&self, dir: &Path) -> [Option<Monotonic>; 2] {
+        let segments = locked(&self.by_dir).get(dir).cloned();
+        let journal = segments.as_ref().and_then(|it| it.role.get()).and_then(CommitterRole::other);
+        [segments, journal].map(|committer| committer?.running_round())
+    }
+}
+
+impl Committer {
+    fn running_round(&self) -> Option<Monotonic> {
+        let queue = locked(&self.queue);
+        (queue.phase == Phase::Running).then_some(queue.last_round)
+    }
+}
