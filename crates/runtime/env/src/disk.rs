@@ -7,7 +7,8 @@
 //! - A create, rename or remove survives a power loss only after [`Disk::sync_dir`] of its
 //!   directory.
 //! - After a failed `sync_data`, the state of all writes since the last successful one is unknown.
-//!   Never retry it.
+//!   Never retry it. Reads may still return those writes from the page cache, even in a later
+//!   process, until [`File::evict`] drops them.
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -62,10 +63,22 @@ pub struct DirEntry {
 /// The capacity and free space of a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
-    /// Total capacity in bytes.
+    /// Total capacity in bytes, or 0 if the file system reports none.
     pub total_bytes: u64,
     /// Free bytes available to this process.
     pub usable_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Whether the file system reports its size. Some FUSE mounts and an unlimited tmpfs do not.
+    pub const fn is_known(&self) -> bool {
+        self.total_bytes > 0
+    }
+
+    /// Whether `bytes` more bytes fit. They are assumed to if the size is unknown.
+    pub const fn fits(&self, bytes: u64) -> bool {
+        !self.is_known() || self.usable_bytes >= bytes
+    }
 }
 
 /// An exclusive directory lock, released on drop or when the process dies.
@@ -97,8 +110,9 @@ pub trait Disk: Send + Sync + Debug {
     /// Makes the directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Opens the volume that contains `dir`. Fails with `Unsupported` if the system cannot sync a
-    /// whole volume or would not report write-back errors.
+    /// Opens the volume that contains `dir`, and those that its entries are linked to or mounted
+    /// from. Fails with `Unsupported` if the system cannot sync each of them as a whole or would not
+    /// report write-back errors.
     fn volume(&self, dir: &Path) -> io::Result<Arc<dyn Volume>>;
 
     /// The process's limit on open files.
@@ -202,6 +216,10 @@ pub trait File: Send + Sync + Debug {
 
     /// Syncs the file's content and length to disk.
     fn sync_data(&self) -> io::Result<()>;
+
+    /// Asks the system to drop the file's clean pages from `position` on, so that reads return what
+    /// the disk has. Writes that still await write-back are kept.
+    fn evict(&self, _position: u64) {}
 
     /// The descriptor for `sendfile`; `None` in the simulator.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;

@@ -7,6 +7,8 @@ mod network;
 mod port_allocator;
 mod random;
 mod spawn;
+mod sync_latch;
+mod volume;
 
 pub use clock::OsClock;
 pub use disk::{OsDisk, PageCacheEvictor};

@@ -5,11 +5,13 @@
 //! conflict within one process, so the process also keeps a table of its own locks.
 
 use super::gradual_delete;
+use super::sync_latch::SyncLatch;
+use super::volume::OsVolume;
 use crate::disk::{
     DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
 };
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,9 +24,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The most slices one `pwritev` takes (`IOV_MAX` of Linux).
 const SLICES_MAX: usize = 1024;
 
-/// The first Linux version, as (major, minor), in which `syncfs` reports write-back failures.
-/// Earlier versions return success despite a failure.
-const SYNCFS_REPORTS_FAILURES: (u32, u32) = (5, 8);
+/// The largest unit in which Linux caches a file. Eviction skips one that a range covers in part.
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
 /// Lock files that this process holds, by device and inode.
 static LOCKED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
@@ -34,18 +35,7 @@ static LOCKED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
 pub struct OsDisk;
 
 #[derive(Debug)]
-struct OsFile(fs::File);
-
-/// A handle for syncing a whole volume, which is an open directory on that volume. `syncfs` reports
-/// the volume's write-back errors since the directory was opened.
-#[derive(Debug)]
-struct OsVolume(fs::File);
-
-impl Volume for OsVolume {
-    fn sync(&self) -> io::Result<()> {
-        rustix::fs::syncfs(&self.0).map_err(io::Error::from)
-    }
-}
+struct OsFile(fs::File, SyncLatch);
 
 #[derive(Debug)]
 struct OsLock {
@@ -111,7 +101,7 @@ impl Disk for OsDisk {
         if mode == OpenMode::Read && at(path, file.metadata())?.is_dir() {
             return at(path, Err(io::ErrorKind::IsADirectory.into()));
         }
-        Ok(Arc::new(OsFile(file)))
+        Ok(Arc::new(OsFile(file, SyncLatch::default())))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -159,11 +149,7 @@ impl Disk for OsDisk {
     }
 
     fn volume(&self, dir: &Path) -> io::Result<Arc<dyn Volume>> {
-        let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        if kernel_version(&release) < Some(SYNCFS_REPORTS_FAILURES) {
-            return Err(io::ErrorKind::Unsupported.into());
-        }
-        Ok(Arc::new(OsVolume(at(dir, fs::File::open(dir))?)))
+        Ok(Arc::new(at(dir, OsVolume::open(dir))?))
     }
 
     fn open_files_max(&self) -> usize {
@@ -203,12 +189,6 @@ impl Disk for OsDisk {
     }
 }
 
-/// Major and minor version of `uname -r`.
-fn kernel_version(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
-}
-
 fn held(by: &str) -> io::Error {
     io::Error::new(io::ErrorKind::WouldBlock, format!("the lock is held by {by}"))
 }
@@ -220,6 +200,18 @@ fn kind_of(kind: fs::FileType) -> FileKind {
         FileKind::Directory
     } else {
         FileKind::Other
+    }
+}
+
+impl OsFile {
+    /// Switches the file from direct to cached I/O, and returns whether that changed anything. A
+    /// disk with sectors above 4 KiB rejects direct writes of 4 KiB. `O_DSYNC` stays in effect.
+    #[cold]
+    fn stop_direct_io(&self) -> bool {
+        rustix::fs::fcntl_getfl(&self.0).is_ok_and(|flags| {
+            flags.contains(OFlags::DIRECT)
+                && rustix::fs::fcntl_setfl(&self.0, flags.difference(OFlags::DIRECT)).is_ok()
+        })
     }
 }
 
@@ -267,6 +259,7 @@ impl File for OsFile {
                     IoSlice::advance_slices(&mut slices, written);
                 }
                 Err(Errno::INTR) => {}
+                Err(Errno::INVAL) if self.stop_direct_io() => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -291,7 +284,12 @@ impl File for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.1.run(|| self.0.sync_data())
+    }
+
+    fn evict(&self, position: u64) {
+        let start = position - position % FOLIO_BYTES_MAX;
+        rustix::fs::fadvise(&self.0, start, None, rustix::fs::Advice::DontNeed).ok();
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
@@ -319,19 +317,5 @@ impl PageCacheEvictor {
             // This is only advice, and it fails on a pipe, for example.
             rustix::fs::fadvise(file, 0, length, rustix::fs::Advice::DontNeed).ok();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_version_of_the_kernel_is_read_from_its_release() {
-        assert_eq!(kernel_version("6.18.5-arch1-1\n"), Some((6, 18)));
-        assert_eq!(kernel_version("5.4"), Some((5, 4)));
-        assert!(kernel_version("5.4") < Some(SYNCFS_REPORTS_FAILURES));
-        assert_eq!(kernel_version("unknown"), None);
-        assert!(kernel_version("") < Some(SYNCFS_REPORTS_FAILURES));
     }
 }

@@ -457,6 +457,13 @@ impl File for SimFile {
         }
     }
 
+    fn evict(&self, position: u64) {
+        let mut shared = self.disk.shared();
+        if shared.tree.has_doomed(self.inode) {
+            shared.commit(Change::Evict { inode: self.inode, position });
+        }
+    }
+
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         None
     }

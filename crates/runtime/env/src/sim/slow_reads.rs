@@ -159,6 +159,10 @@ impl File for SlowFile {
         self.file.sync_data()
     }
 
+    fn evict(&self, position: u64) {
+        self.file.evict(position);
+    }
+
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
         self.file.descriptor()
     }

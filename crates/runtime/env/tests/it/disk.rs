@@ -208,6 +208,17 @@ fn a_volume_is_synced_as_a_whole_or_not_at_all() {
     assert_eq!(lost, b"one", "what a failed sync was to make durable never is");
 }
 
+/// A disk with 16 KiB sectors rejects the journal's 4 KiB writes just as any disk rejects these.
+#[test]
+fn a_synchronous_write_succeeds_where_direct_io_rejects_its_alignment() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("journal");
+    std::fs::write(&path, [0; 8192]).unwrap();
+    let file = OsDisk.open(&path, OpenMode::Synchronous).unwrap();
+    write(&file, 3, b"record");
+    assert_eq!(std::fs::read(&path).unwrap()[3..9], *b"record");
+}
+
 #[test]
 fn the_real_volume_can_be_synced() {
     let root = tempfile::tempdir().unwrap();

@@ -50,6 +50,7 @@ pub(super) enum Change {
     Cut { inode: Inode, length: u64 },
     Sync { inode: Inode },
     SyncFailed { inode: Inode },
+    Evict { inode: Inode, position: u64 },
     SyncAll,
     SyncAllFailed,
     Flip { inode: Inode, position: u64, mask: u8 },
@@ -182,6 +183,12 @@ impl Tree {
         }
     }
 
+    /// Whether the file has writes that a failed sync left only in the page cache.
+    pub(super) fn has_doomed(&self, inode: Inode) -> bool {
+        let Some(Node::File(file)) = self.nodes.get(&inode) else { return false };
+        file.pending.iter().any(|pending| pending.doomed)
+    }
+
     pub(super) fn used_bytes(&self) -> u64 {
         self.used_below(ROOT)
     }
@@ -247,6 +254,11 @@ impl Tree {
             Change::SyncFailed { inode } => {
                 if let Some(Node::File(file)) = self.nodes.get_mut(&inode) {
                     file.doom();
+                }
+            }
+            Change::Evict { inode, position } => {
+                if let Some(Node::File(file)) = self.nodes.get_mut(&inode) {
+                    file.evict(position);
                 }
             }
             Change::SyncAll => {
@@ -364,6 +376,20 @@ impl FileNode {
     /// them durable.
     fn doom(&mut self) {
         self.pending.iter_mut().for_each(|pending| pending.doomed = true);
+    }
+
+    /// Forgets the doomed writes that reach beyond `from`. The file keeps its length.
+    fn evict(&mut self, from: u64) {
+        self.pending.retain(|pending| match &pending.change {
+            FileChange::Write { position, data } => {
+                !pending.doomed || position + data.len() as u64 <= from
+            }
+            FileChange::Cut { .. } => true,
+        });
+        let length = self.live.len();
+        self.live.clone_from(&self.durable);
+        self.pending.iter().for_each(|pending| pending.change.apply(&mut self.live));
+        self.live.resize(length, 0);
     }
 }
 
