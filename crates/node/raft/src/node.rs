@@ -10,7 +10,7 @@ pub use membership::{VoterChange, VoterChangeError};
 use crate::effect::{Effect, Input};
 use crate::election_state::ElectionState;
 use crate::error::RaftError;
-use crate::log_view::LogView;
+use crate::log_view::{LogView, OffsetAndEpoch};
 use crate::message::{EpochReply, RaftCode, Request, Response};
 use crate::quorum::{Millis, ReplicaKey, RequestId, VoterSet};
 use crate::role::{
@@ -54,6 +54,10 @@ pub struct RaftConfig {
     /// the original voter. Without this rule, a majority of such nodes could start an empty log and
     /// truncate the other nodes' logs.
     pub has_lost_log: bool,
+    /// Where this node's log ended before a damaged part was cut off. The node may have
+    /// acknowledged those records, so it votes only for a log that reaches as far, and does not
+    /// stand for election until its own does.
+    pub lost_end: Option<OffsetAndEpoch>,
 }
 
 /// Maximum number of nodes outside the known voter set that a Raft node remembers as having a known
@@ -75,6 +79,7 @@ impl RaftConfig {
             retry_backoff_ms: 20,
             fetch_wait_max_ms: 500,
             has_lost_log: false,
+            lost_end: None,
         }
     }
 }
@@ -732,7 +737,13 @@ impl RaftNode {
     }
 
     fn is_voter(&self) -> bool {
-        self.config.voters.contains(self.config.local) && !self.awaits_log()
+        self.config.voters.contains(self.config.local)
+            && !self.awaits_log()
+            && !self.lacks_lost_records()
+    }
+
+    fn lacks_lost_records(&self) -> bool {
+        Some(self.log.end_and_epoch()) < self.config.lost_end
     }
 
     /// Whether this node lost its log and must replicate records before it acts as a voter.

@@ -45,7 +45,9 @@ impl RaftNode {
     }
 
     fn grants(&self, vote: &Vote) -> bool {
-        let up_to_date = vote.last >= self.log.end_and_epoch() && !self.awaits_log();
+        let up_to_date = vote.last >= self.log.end_and_epoch()
+            && Some(vote.last) >= self.config.lost_end
+            && !self.awaits_log();
         match &self.role {
             Role::Unattached(_) | Role::Prospective(_) => {
                 up_to_date
@@ -58,7 +60,10 @@ impl RaftNode {
                         })
             }
             Role::Candidate(_) | Role::Resigned(_) => vote.pre_vote && up_to_date,
-            Role::Follower(follower) => vote.pre_vote && up_to_date && !follower.has_fetched,
+            Role::Follower(follower) => {
+                // A node that cannot stand for election never gives up on its leader by itself.
+                vote.pre_vote && up_to_date && (!follower.has_fetched || self.lacks_lost_records())
+            }
             Role::Leader(_) => false,
         }
     }

@@ -137,6 +137,21 @@ fn a_voter_that_lost_its_log_follows_before_it_votes() {
 }
 
 #[test]
+fn a_voter_with_a_repaired_log_votes_as_if_it_still_had_the_lost_records() {
+    let lost_end = Some(keld_raft::OffsetAndEpoch { offset: Offset::new(2), epoch: epoch(2) });
+    let config =
+        RaftConfig { lost_end, ..RaftConfig::new(key(1), VoterSet::new([1, 2, 3].map(key))) };
+    let start = RaftNode::start(config, None, LogView::empty(), 42, Millis::new(0));
+    let (mut node, _) = start.unwrap();
+    node.step(Millis::new(60_000), Input::Tick).unwrap();
+    assert_eq!(node.role(), RoleName::Unattached, "it asks for no votes");
+
+    let now = Millis::new(60_001);
+    assert!(!granted(&node.step(now, vote(2, 3, (1, 1), false)).unwrap()).1);
+    assert!(granted(&node.step(now, vote(3, 3, (2, 2), false)).unwrap()).1);
+}
+
+#[test]
 fn a_pre_vote_changes_nothing_and_is_refused_by_a_follower_that_hears_its_leader() {
     let (mut node, _) = node(&[1, 2, 3], None, LogView::empty());
     let before = node.epoch();
