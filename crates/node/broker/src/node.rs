@@ -19,6 +19,7 @@ use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::{LogDirectories, LogsError};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::throttles::Throttles;
+use crate::data_plane::replicas::{peer_repair, scrubber};
 use crate::data_plane::schema_validation_settings::{SchemaProvider, SchemaRules};
 use crate::links::Links;
 use crate::membership::lease::LeaseKeeper;
@@ -281,6 +282,13 @@ impl Node {
         }
         spawn.spawn("background", Box::pin(Arc::clone(&self.maintenance).run()));
         spawn.spawn("cleaner", Box::pin(Arc::clone(&self.cleaner).run()));
+        if roles.broker {
+            let (context, partitions) = (&self.node_context, &self.partitions);
+            let scrub = scrubber::run(Arc::clone(context), Arc::clone(partitions));
+            spawn.spawn("scrub", Box::pin(scrub));
+            let repair = peer_repair::run(Arc::clone(context), Arc::clone(partitions));
+            spawn.spawn("repair", Box::pin(repair));
+        }
         spawn.spawn("groups", Box::pin(Arc::clone(&self.groups).run_timer()));
         spawn.spawn("transactions", Box::pin(Arc::clone(&self.transactions).run()));
         spawn.spawn("share state", Box::pin(Arc::clone(&self.share_states).run()));

@@ -130,6 +130,7 @@ fn compact(log: &mut PartitionLog) -> Result<(), Box<dyn Error>> {
         step_bytes: 8 << 20,
         secret: [7; 16],
         now_ms: 0,
+        replicated_as_of_ms: i64::MAX,
     };
     let bytes = log.size_bytes();
     #[allow(clippy::disallowed_methods, reason = "a measurement on the real clock")]

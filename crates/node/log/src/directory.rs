@@ -162,9 +162,10 @@ impl LogDirectory {
     /// be random, so that clients cannot forge journal records.
     ///
     /// Returns `None` if the system cannot sync a whole file system in one call. The journal needs
-    /// that to sync segments whose files were closed.
+    /// that to sync segments whose files were closed. Also returns `None` while the previous
+    /// journal is kept for a later replay.
     pub fn start_journal(&self, bytes_max: u64, seed: u64) -> Option<Arc<Journal>> {
-        self.shared.volume.as_ref()?;
+        self.shared.volume.as_ref().filter(|_| self.replayed.pending.is_empty())?;
         let new = || Arc::new(Journal::new(Arc::clone(&self.shared), bytes_max, seed));
         Some(Arc::clone(self.journal.get_or_init(new)))
     }
@@ -211,9 +212,13 @@ impl LogDirectory {
         let path = &self.shared.path;
         let entries = self.shared.with_descriptor(|| self.shared.disk.list(path));
         let entries = entries.map_err(|e| self.shared.failure("list", path, e))?;
+        let is_linked_directory = |entry: &DirEntry| {
+            let target = || self.shared.disk.stat(&path.join(&entry.name));
+            entry.kind == FileKind::Other && matches!(target(), Ok(Some((FileKind::Directory, _))))
+        };
         Ok(entries
             .into_iter()
-            .filter(|entry| entry.kind == FileKind::Directory)
+            .filter(|entry| entry.kind == FileKind::Directory || is_linked_directory(entry))
             .filter_map(|entry| {
                 let (partition, kind) = file_names::parse_directory_name(&entry.name)?;
                 Some(PartitionDirectory { partition, kind, path: path.join(entry.name) })
@@ -240,6 +245,30 @@ impl LogDirectory {
     /// Opens a partition's log, creating its directory if needed. Runs recovery after an unclean
     /// shutdown.
     pub fn open_log(&self, open: OpenLog) -> Result<PartitionLog, LogError> {
+        self.open_with(open, None)
+    }
+
+    /// Opens a log whose owner keeps the recovery point itself, and verifies all of its batches.
+    pub fn open_verified_log(
+        &self,
+        open: OpenLog,
+        recovery_point: Offset,
+    ) -> Result<PartitionLog, LogError> {
+        self.open_with(open, Some(recovery_point))
+    }
+
+    fn open_with(
+        &self,
+        open: OpenLog,
+        own_recovery_point: Option<Offset>,
+    ) -> Result<PartitionLog, LogError> {
+        // Loading would remove the leases that the kept journal needs.
+        if let Some(path) = self.replayed.pending.get(&open.partition) {
+            let source = io::Error::other("it was inaccessible at startup; fix that and restart");
+            let action = "replay the journal into";
+            return Err(LogError::Unusable { action, path: path.clone(), source });
+        }
+
         let found = match open.kind {
             DirectoryKind::Current => None,
             kind => self
@@ -274,7 +303,8 @@ impl LogDirectory {
             config: open.config,
             now_ms: open.now_ms,
             shutdown,
-            recovery_point,
+            verifies_all: own_recovery_point.is_some(),
+            recovery_point: own_recovery_point.unwrap_or(recovery_point),
             log_start,
             high_watermark,
         };

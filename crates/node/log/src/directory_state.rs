@@ -119,6 +119,13 @@ impl DirectoryState {
         held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
     }
 
+    /// Stages a partition's log start offset for the next checkpoint write.
+    pub(crate) fn note_log_start(&self, partition: &TopicPartition, start: Offset) {
+        let mut held = self.checkpoints();
+        let is_changed = held.log_starts.insert(partition.clone(), start) != Some(start);
+        held.changed[1] |= is_changed;
+    }
+
     /// Removes a partition's entries from the log directory's offset checkpoints.
     pub(crate) fn forget_offsets(&self, partition: &TopicPartition) {
         self.cleaned.forget(partition);

@@ -60,10 +60,10 @@ impl FreeSpace {
             return Ok(());
         }
         let Some(space) = ask() else { return Ok(()) };
+        let usable_bytes = if space.is_known() { space.usable_bytes } else { u64::MAX };
         let reserve = reserve.min(space.total_bytes / RESERVE_DIVISOR);
         let margin = if is_full { reserve / 4 } else { 0 };
         let needed = reserve.saturating_add(margin).saturating_add(bytes);
-        let usable_bytes = space.usable_bytes;
         if usable_bytes < needed {
             let missing_bytes = needed - usable_bytes;
             if !self.is_full.swap(true, Ordering::Relaxed) && !was_refused {
@@ -180,6 +180,12 @@ mod tests {
         assert!(space.is_short(), "small ones fit in what is left");
         space.note_written(dir, 1000);
         assert!(!space.is_short());
+    }
+
+    #[test]
+    fn a_file_system_that_reports_no_size_is_not_full() {
+        let ask = || Some(DiskSpace { total_bytes: 0, usable_bytes: 0 });
+        assert_eq!(FreeSpace::default().take(Path::new("/d"), 100 * MIB, MIB, ask), Ok(()));
     }
 
     #[test]

@@ -43,8 +43,8 @@ pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, ExpectedFiles, ExportedSegment, FetchData,
     FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment, LocalTrim,
-    PartitionLog, ReadBounds, RemoteState, SegmentExport, SegmentRemoval, Shutdown,
-    TimestampOffset,
+    LogStartCheckpoint, PartitionLog, Patch, ReadBounds, RemoteState, ScrubStep, SegmentExport,
+    SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

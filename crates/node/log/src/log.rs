@@ -18,6 +18,7 @@ mod flush;
 mod journaling;
 mod late_retry;
 mod load;
+mod log_start;
 mod maintenance_deadlines;
 mod manifest_entry;
 mod missing_segments;
@@ -27,8 +28,11 @@ mod producer_replay;
 mod promote_future_replica;
 mod read;
 mod recovery;
+mod recovery_state;
+mod repair;
 mod retention;
 mod roll;
+mod scrub;
 mod segment_export;
 mod tiering;
 mod timestamps;
@@ -41,10 +45,13 @@ pub use compact::Compactable;
 pub use flush::{FlushJob, FlushOutcome, JournaledFlush};
 pub(crate) use load::LogSetup;
 pub use load::Shutdown;
+pub use log_start::LogStartCheckpoint;
 use manifest_entry::LoadOrigin;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
+pub use repair::Patch;
 use retention::PendingDeletions;
 pub use retention::SegmentRemoval;
+pub use scrub::{ScrubStep, SegmentScrub};
 pub use segment_export::{ExportedSegment, SegmentExport};
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
@@ -140,6 +147,11 @@ pub struct PartitionLog {
     unusable: Option<missing_segments::UnusableFile>,
     /// The offset ranges that reads skip because their files were removed or truncated externally.
     lost: Vec<missing_segments::LostRange>,
+    recovery_state: recovery_state::RecoveryStateFile,
+    /// Whether another replica's batches were found not to fit the first damaged range.
+    is_patch_refused: bool,
+    /// The corrupt ranges that a scrub has found.
+    scrub_findings: Vec<DamageLocation>,
 }
 
 impl PartitionLog {

@@ -73,6 +73,12 @@ impl<'a> HeaderScan<'a> {
         self.position = position;
     }
 
+    /// Makes the scan read from the disk instead of the page cache, from its position on.
+    pub(crate) fn evict_rest(&mut self) {
+        self.file.evict(self.position);
+        self.held = 0..0;
+    }
+
     /// Whether the batch at `position` matches its checksum. A batch that fits the buffer is read
     /// together with the headers, and a larger one in chunks.
     pub(crate) fn crc_matches(&mut self, position: u64, header: &BatchHeader) -> io::Result<bool> {

@@ -10,6 +10,7 @@ use crate::load_metadata::{LoadedState, epochs, load};
 use crate::metadata_log_dir;
 use crate::outbound_rpc::ClientContext;
 use crate::pending_batches::{Incoming, PendingBatch};
+use crate::recovery_point::RecoveryPoint;
 use crate::snapshot_files::{PartialSnapshot, SnapshotFiles};
 use crate::state_file;
 use crate::status::QuorumMetrics;
@@ -89,6 +90,7 @@ pub(crate) struct Core {
     pub(crate) local: ReplicaKey,
     pub(crate) raft: RaftNode,
     pub(crate) log: PartitionLog,
+    pub(crate) recovery_point: RecoveryPoint,
     pub(crate) bootstrap_path: PathBuf,
     state_path: PathBuf,
     pub(crate) files: SnapshotFiles,
@@ -131,8 +133,9 @@ impl Core {
         let dir = directory.path().join("__cluster_metadata-0");
         let files = SnapshotFiles::new(Arc::clone(&env.disk), dir.clone());
         files.remove_partial()?;
+        let mut recovery_point = RecoveryPoint::load(Arc::clone(&env.disk), &dir)?;
         let LoadedState { log, mut loader, voters, snapshot, mut pending, bytes_since_snapshot } =
-            load(&config, directory, &files, now_ms)?;
+            load(&config, directory, env.disk.as_ref(), &files, &mut recovery_point, now_ms)?;
         let known = voters.latest();
         known.check(&config, local)?;
         let mut addresses = Addresses::new(&config, &env);
@@ -160,6 +163,7 @@ impl Core {
         let identity = ClientContext::new(&config, meta.cluster_id.clone());
         let mut raft_config = raft_config(&config, local, &voters);
         raft_config.bootstrap = addresses.bootstrap();
+        raft_config.lost_end = recovery_point.lost_end();
         raft_config.has_lost_log = log.log_end_offset() == Offset::ZERO
             && metadata_log_dir::first_partition(env.disk.as_ref(), &config).is_some();
         let seed = env.random.next_u64();
@@ -170,6 +174,7 @@ impl Core {
             local,
             raft,
             log,
+            recovery_point,
             bootstrap_path: directory.path().join("bootstrap.checkpoint"),
             state_path,
             files,
@@ -488,6 +493,7 @@ impl Core {
 
     fn commit(&mut self, high_watermark: Offset) -> Result<(), QuorumError> {
         self.log.set_high_watermark(high_watermark);
+        self.recovery_point.raise(high_watermark.min(self.log.durable_offset()));
         while let Some(batch) =
             self.pending.pop_front_if(|known| known.last.offset < high_watermark)
         {
@@ -530,7 +536,8 @@ impl Core {
     }
 
     pub(crate) fn close(&mut self, now_ms: i64) -> Result<(), QuorumError> {
-        Ok(self.log.close(now_ms)?)
+        self.log.close(now_ms)?;
+        self.recovery_point.sync()
     }
 }
 

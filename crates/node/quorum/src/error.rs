@@ -74,11 +74,15 @@ pub enum QuorumError {
         /// The end offset of the newest metadata snapshot.
         end: Offset,
     },
-    /// A range in the middle of the log is corrupt.
+    /// A range of the log is corrupt, and no other voter is known to fetch it from.
     #[error(
-        "the metadata log is corrupt from offset {from} to {to}; it is not truncated automatically"
+        "the metadata log in {} is corrupt or missing from offset {from} to {to}, and this node \
+         knows no other voter to fetch it from; restore that directory from a backup (the log was \
+         not changed)", dir.display()
     )]
     Damaged {
+        /// The metadata log's directory.
+        dir: PathBuf,
         /// The first offset of the corrupt range in the metadata log.
         from: Offset,
         /// First valid offset after the corruption.

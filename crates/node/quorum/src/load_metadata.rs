@@ -1,10 +1,13 @@
 //! Loads the metadata at startup: the newest intact snapshot, then the log after it.
 
 use crate::error::QuorumError;
+use crate::log_repair;
 use crate::pending_batches::PendingBatch;
+use crate::recovery_point::RecoveryPoint;
 use crate::snapshot_files::{SnapshotFiles, StoredSnapshot};
 use crate::voters::{KnownVoters, VoterHistory, note_control};
 use keld_config::NodeConfig;
+use keld_env::Disk;
 use keld_log::{DirectoryKind, LogConfig, LogDirectory, OpenLog, PartitionLog, ReadBounds};
 use keld_metadata::snapshot::SnapshotId;
 use keld_metadata::{
@@ -13,6 +16,7 @@ use keld_metadata::{
 use keld_record::batches;
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// The number of bytes of the metadata log that are read at a time while it is loaded.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -49,23 +53,39 @@ fn log_config(config: &NodeConfig) -> LogConfig {
 pub(crate) fn load(
     config: &NodeConfig,
     directory: &LogDirectory,
+    disk: &dyn Disk,
     files: &SnapshotFiles,
+    recovery_point: &mut RecoveryPoint,
     now_ms: i64,
 ) -> Result<LoadedState, QuorumError> {
     let partition =
         TopicPartition::new(TopicName::new("__cluster_metadata"), PartitionIndex::new(0));
-    let mut log = directory.open_log(OpenLog {
+    let open = OpenLog {
         partition,
         kind: DirectoryKind::Current,
         topic_id: Some(TopicId::METADATA),
         config: log_config(config),
         now_ms,
-    })?;
-    if let Some(range) = log.damaged().first() {
-        return Err(QuorumError::Damaged { from: range.from, to: range.to });
-    }
+    };
+    let mut log = directory.open_verified_log(open, recovery_point.offset())?;
     let stored = newest_usable(files, log.log_start_offset())?;
-    let mut voters = KnownVoters::default();
+    let voters = stored.as_ref().map(voters_of).unwrap_or_default();
+
+    if let Some(stored) = &stored {
+        log_repair::skip_covered_damage(&mut log, files, stored.id)?;
+    }
+    if let Some(range) = log.damaged().first().copied() {
+        let start = stored.as_ref().map_or(log.log_start_offset(), |stored| stored.id.end_offset);
+        let mut intact = VoterHistory::new(voters.clone());
+        replay(&mut log, start..range.from, &mut VecDeque::new(), &mut intact)?;
+        let known = intact.latest().voter_set(config);
+        if !known.is_empty() && known.iter().all(|voter| voter.id == config.node_id) {
+            let dir = log.dir().to_owned();
+            return Err(QuorumError::Damaged { dir, from: range.from, to: range.to });
+        }
+        log_repair::cut_damage(disk, &mut log, recovery_point, range.from, now_ms)?;
+    }
+
     let mut image = ClusterImage::empty();
     let mut from = log.log_start_offset();
     let snapshot_id = stored.as_ref().map(|known| known.id);
@@ -77,9 +97,6 @@ pub(crate) fn load(
         if is_behind && !goes_on {
             log.truncate_fully_and_start_at(id.end_offset, now_ms)?;
         }
-        voters.kraft_version = snapshot.header.kraft_version;
-        voters.record = snapshot.header.voters;
-        voters.in_log = id != SnapshotId::BOOTSTRAP;
         let mut delta = ClusterDelta::new(&image);
         for known in &snapshot.records {
             delta.replay(&known.record)?;
@@ -96,9 +113,18 @@ pub(crate) fn load(
     let loader = ImageLoader::new(image);
     let mut voters = VoterHistory::new(voters);
     let mut pending = VecDeque::new();
-    let bytes_since_snapshot = replay(&mut log, from, &mut pending, &mut voters)?;
+    let offsets = from..log.log_end_offset();
+    let bytes_since_snapshot = replay(&mut log, offsets, &mut pending, &mut voters)?;
     let snapshot = snapshot_id;
     Ok(LoadedState { log, loader, voters, snapshot, pending, bytes_since_snapshot })
+}
+
+fn voters_of(stored: &StoredSnapshot) -> KnownVoters {
+    KnownVoters {
+        kraft_version: stored.snapshot.header.kraft_version,
+        record: stored.snapshot.header.voters.clone(),
+        in_log: stored.id != SnapshotId::BOOTSTRAP,
+    }
 }
 
 /// Returns the newest readable metadata snapshot. A corrupt snapshot is skipped only if an older
@@ -130,12 +156,12 @@ fn newest_usable(
 
 fn replay(
     log: &mut PartitionLog,
-    from: Offset,
+    offsets: Range<Offset>,
     pending: &mut VecDeque<PendingBatch>,
     voters: &mut VoterHistory,
 ) -> Result<u64, QuorumError> {
-    let end = log.log_end_offset();
-    let mut next = from;
+    let end = offsets.end;
+    let mut next = offsets.start;
     let mut bytes = 0;
     while next < end {
         let bounds = ReadBounds {

@@ -135,6 +135,7 @@ impl Core {
 
     pub(crate) fn truncate(&mut self, end: Offset, now_ms: i64) -> Result<(), QuorumError> {
         tracing::info!(end = end.get(), "truncating the metadata log to match the leader");
+        self.recovery_point.lower(end, None)?;
         self.log.truncate_to(end, now_ms)?;
         while self.pending.pop_back_if(|batch| batch.last.offset >= end).is_some() {}
         self.voters.truncate(end);

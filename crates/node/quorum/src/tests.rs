@@ -449,3 +449,51 @@ fn a_directory_is_never_formatted_at_an_unstable_metadata_version() {
     let latest = format!("with metadata.version {}.", MetadataVersion::LATEST_PRODUCTION);
     assert!(format_at(None).unwrap().contains(&latest));
 }
+
+/// A killed sole voter with ten topics, whose log has a zeroed sector at `position`.
+fn with_zeroed_sector(layers: &BrokerLayers, position: u64) -> (Simulation, Process) {
+    let (mut simulation, process) = world(3);
+    formatted(process.env(), layers);
+    let (mut core, _directory) = open(process.env(), layers).expect("opens");
+    register_and_unfence(&mut core);
+    for number in 0..10 {
+        assert_eq!(
+            created(&round(&mut core, vec![create(&format!("t{number}"))])[0]),
+            ErrorCode::NONE
+        );
+    }
+
+    let disk = process.disk().crashed(Crash::Killed);
+    let file = disk.open(Path::new(FIRST_SEGMENT), OpenMode::Write).expect("the log");
+    file.write_all_at(&mut [std::io::IoSlice::new(&[0; 512])], position).expect("written");
+    let process = on_disk(&mut simulation, disk);
+    (simulation, process)
+}
+
+const FIRST_SEGMENT: &str = "/data/__cluster_metadata-0/00000000000000000000.log";
+
+#[test]
+fn a_sole_voter_refuses_a_log_with_a_zeroed_sector_and_leaves_it_unchanged() {
+    for is_static in [false, true] {
+        let layers = layers(&[], is_static);
+        let (_simulation, process) = with_zeroed_sector(&layers, 1024);
+        let content = || process.disk().content(Path::new(FIRST_SEGMENT)).expect("the log");
+        let before = content();
+        for _ in 0..2 {
+            let error = open(process.env(), &layers).expect_err("damaged");
+            assert!(matches!(error, QuorumError::Damaged { .. }), "{error}");
+        }
+        assert_eq!(content(), before);
+    }
+}
+
+#[test]
+fn damage_that_a_snapshot_covers_loses_nothing() {
+    let layers = layers(&[("metadata.log.max.record.bytes.between.snapshots", "1500")], false);
+    let (_simulation, process) = with_zeroed_sector(&layers, 512);
+    for count in [10, 11] {
+        let (mut core, _directory) = open(process.env(), &layers).expect("opens");
+        assert_eq!(core.image().topic_ids.len(), count);
+        round(&mut core, vec![create("later")]);
+    }
+}

@@ -4,6 +4,7 @@
 //! position → Fetch → append_fetched            records, or none
 //!                  → truncate_diverging        the logs diverge
 //!                  → reset_to_leader           the offset is out of the leader's range
+//!                  → repair_fetched            the log is damaged at the position
 //! ```
 //!
 //! Invariants:
@@ -12,6 +13,8 @@
 //!   request.
 //! - The log is truncated to the end of an epoch that both logs share, never to the high watermark.
 //! - The leader's batches are appended unchanged or not at all.
+//! - A damaged log fetches from its first damaged offset, so the leader never counts it as having
+//!   the records from there on.
 
 use crate::error::PartitionError;
 use crate::partition::{AckPolicy, Partition};
@@ -31,7 +34,7 @@ pub struct FollowerPosition {
     pub leader: BrokerId,
     /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The offset to fetch, which is the follower's log end offset.
+    /// The offset to fetch, which is the follower's log end offset unless `is_repair` is set.
     pub fetch_offset: Offset,
     /// The latest leader epoch in the follower's log.
     pub last_fetched_epoch: Option<LeaderEpoch>,
@@ -40,6 +43,9 @@ pub struct FollowerPosition {
     /// Whether the follower must wait until its log is synced to disk ([`Partition::durable`])
     /// before it sends this position to the leader in a fetch.
     pub awaits_durability: bool,
+    /// Whether the log is damaged at `fetch_offset`. The response then goes to
+    /// [`Partition::repair_fetched`].
+    pub is_repair: bool,
 }
 
 /// One partition's data from a leader's Fetch response.
@@ -149,6 +155,18 @@ impl Partition {
         Ok(next.map(|next| FollowerAppend { bytes, is_throttled, next }))
     }
 
+    /// Makes the log start offsets of `partitions` durable, with one checkpoint write per log
+    /// directory. Returns each partition's result. Blocks on I/O.
+    pub fn checkpoint_log_starts(partitions: &[Arc<Self>]) -> Vec<Result<(), PartitionError>> {
+        let stage = |partition: &Arc<Self>| {
+            let staged = partition.with_log(|log| log.stage_log_start());
+            let partition = partition.topic_partition().clone();
+            staged.ok_or(PartitionError::Offline { partition })
+        };
+        let staged: Vec<_> = partitions.iter().map(stage).collect();
+        staged.into_iter().map(|staged| Ok(staged?.write()?)).collect()
+    }
+
     /// Truncates the log where it diverges from the leader's (KIP-101, KIP-279). If this log lacks
     /// the diverging epoch, it is truncated to the end of the previous one and the caller fetches
     /// again. Returns `None` if the response is stale. Blocks on I/O.
@@ -186,8 +204,20 @@ impl Partition {
             return Err(state.refused(reason));
         }
         let now_ms = self.env.clock.wall_ms();
-        let Some(log) = &state.log else { return Ok(None) };
+        let Some(log) = &mut state.log else { return Ok(None) };
         let log_end = log.log_end_offset();
+        if asked.is_repair {
+            if asked.fetch_offset < leader_start && leader_start <= log.high_watermark() {
+                // The damaged records have been deleted from the partition.
+                log.increment_log_start_offset(leader_start)?;
+            } else {
+                log.refuse_patch();
+            }
+            return Ok(Some(Truncated {
+                log_end: asked.fetch_offset,
+                is_below_high_watermark: false,
+            }));
+        }
         if leader_end < log_end {
             return state.cut(leader_end, false, now_ms).map(Some);
         }
@@ -197,10 +227,10 @@ impl Partition {
         Ok(Some(Truncated { log_end, is_below_high_watermark: false }))
     }
 
-    /// Whether the newest records of this replica's log were lost, for example because a segment
-    /// file was removed. The log then rejects appends.
-    pub fn has_lost_tail(&self) -> bool {
-        self.peek(|state| state.log.as_ref().and_then(PartitionLog::lost_tail).is_some())
+    /// Whether this replica's log has damage that only [`truncate_damage`](Self::truncate_damage)
+    /// removes, for example because a segment file is missing.
+    pub fn needs_refetch(&self) -> bool {
+        self.peek(|state| state.log.as_ref().and_then(PartitionLog::refetch_offset).is_some())
     }
 
     /// Truncates a follower's log where its lost records begin, so that it fetches them again.
@@ -209,7 +239,7 @@ impl Partition {
     ///
     /// The replica must be outside the ISR and the eligible leader replicas (ELR). Otherwise it
     /// could be elected with the shorter log, and make the other replicas truncate theirs.
-    pub fn truncate_lost_tail(
+    pub fn truncate_damage(
         &self,
         asked: &FollowerPosition,
     ) -> Result<Option<Truncated>, PartitionError> {
@@ -218,7 +248,7 @@ impl Partition {
             return Ok(None);
         }
         let Some(log) = &mut state.log else { return Ok(None) };
-        let Some(from) = log.lost_tail() else { return Ok(None) };
+        let Some(from) = log.refetch_offset() else { return Ok(None) };
         tracing::warn!(
             partition = %self.topic_partition(), %from, to = %log.log_end_offset(),
             "fetching the records that this replica has lost from the leader"
@@ -291,6 +321,18 @@ impl State {
         let Some(log) = self.log.as_ref().filter(|log| !log.is_failed()) else {
             return Err(PartitionError::Offline { partition: self.partition.clone() });
         };
+        if let Some(from) = log.repair_offset() {
+            let has_previous = from > log.log_start_offset();
+            return Ok(Some(FollowerPosition {
+                leader: *leader,
+                leader_epoch: *epoch,
+                fetch_offset: from,
+                last_fetched_epoch: log.epoch_for_offset(from + -1).filter(|_| has_previous),
+                log_start: log.log_start_offset(),
+                awaits_durability: false,
+                is_repair: true,
+            }));
+        }
         let last = log.latest_epoch();
         let only_durable = self.settings.ack_policy == AckPolicy::Durable
             && !InjectedBug::FollowerTellsUnsynced.is_injected();
@@ -301,6 +343,7 @@ impl State {
             last_fetched_epoch: (last != LeaderEpoch::NONE).then_some(last),
             log_start: log.log_start_offset(),
             awaits_durability: only_durable && log.durable_offset() < log.log_end_offset(),
+            is_repair: false,
         }))
     }
 
@@ -311,6 +354,7 @@ impl State {
             now.leader == asked.leader
                 && now.leader_epoch == asked.leader_epoch
                 && now.fetch_offset == asked.fetch_offset
+                && now.is_repair == asked.is_repair
         }))
     }
 

@@ -23,6 +23,7 @@ mod partition;
 mod partition_state;
 mod pending_maintenance;
 mod read;
+mod repair;
 mod replica_selector;
 mod replication_context;
 mod settings;

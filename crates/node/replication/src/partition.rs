@@ -151,6 +151,13 @@ impl Partition {
         look(&self.locked())
     }
 
+    /// Like [`peek`](Self::peek), but returns `None` instead of waiting for the lock, which a write
+    /// to a hung disk can hold.
+    pub(crate) fn try_peek<T>(&self, look: impl FnOnce(&State) -> T) -> Option<T> {
+        let state = self.state.try_lock().ok()?;
+        Some(look(&state))
+    }
+
     /// Runs background maintenance on the log and clears the partition's dirty flag. `work` runs
     /// under the partition lock and must not block. Returns `None` if the log directory is offline.
     pub fn keep<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {

@@ -70,7 +70,13 @@ fn damaged(replay: &JournalReplay) -> Vec<String> {
 fn problem(dir: &Path, result: &Result<JournalReplay, LogError>) -> Option<String> {
     let dir = dir.display();
     match result {
-        Ok(replay) if replay.damaged.is_empty() => None,
+        Ok(replay) if replay.damaged.is_empty() => replay.pending.values().next().map(|path| {
+            format!(
+                "{dir}: the journal is kept, because {} is not accessible; fix that and run the \
+                 command again",
+                path.display()
+            )
+        }),
         Ok(replay) => Some(format!(
             "{dir}: the journal is damaged, and acknowledged records of {} are lost; check the \
              disk, and restore these partitions from another replica",

@@ -56,6 +56,8 @@ pub(crate) struct NodeContext {
     published: watch::Sender<Offset>,
     /// The broker epoch that the controller assigned at registration, or -1 before that.
     broker_epoch: AtomicI64,
+    /// See [`Self::image_as_of_ms`].
+    image_as_of_ms: AtomicI64,
     stopping: CancellationToken,
     certificates: keld_transport::tls::CertificateMonitor,
 }
@@ -94,6 +96,12 @@ impl NodeContext {
         self.image.load()
     }
 
+    /// The time, in Unix milliseconds, up to which the image is known to have all committed
+    /// metadata. `i64::MAX` on the active controller.
+    pub(crate) fn image_as_of_ms(&self) -> i64 {
+        self.image_as_of_ms.load(Ordering::Acquire)
+    }
+
     /// Returns a receiver for the metadata log offset of each metadata image, sent once all of the
     /// node's components have applied that image.
     pub(crate) fn watch_published(&self) -> watch::Receiver<Offset> {
@@ -127,6 +135,16 @@ impl NodeContext {
     /// Completes when shutdown begins.
     pub(crate) async fn stopped(&self) {
         self.stopping.cancelled().await;
+    }
+
+    /// Sleeps for `duration`. Returns `false` at once if shutdown begins.
+    pub(crate) async fn sleep_unless_stopped(&self, duration: std::time::Duration) -> bool {
+        let clock = &self.env.clock;
+        tokio::select! {
+            biased;
+            () = self.stopped() => false,
+            () = clock.sleep_until(clock.monotonic() + duration) => true,
+        }
     }
 
     /// Returns a new cancellation token that is cancelled when the node shuts down. The caller can
@@ -226,6 +244,7 @@ impl NodeContextWriter {
             image: ArcSwap::from_pointee(ClusterImage::empty()),
             published: watch::Sender::new(Offset::NONE),
             broker_epoch: AtomicI64::new(UNREGISTERED),
+            image_as_of_ms: AtomicI64::new(i64::MIN),
             stopping: CancellationToken::new(),
             certificates: keld_transport::tls::CertificateMonitor::default(),
         }))
@@ -239,6 +258,20 @@ impl NodeContextWriter {
     /// Makes `image` the snapshot of the cluster metadata that request handlers see from now on.
     pub(crate) fn set_image(&self, image: &ClusterImage) {
         self.0.image.store(Arc::new(image.clone()));
+    }
+
+    /// Records how current the image is, once `publication` is applied.
+    pub(crate) fn note_image_age(&self, publication: &keld_quorum::Publication) {
+        let clock = &self.0.env.clock;
+        let as_of_ms = match publication.complete_as_of {
+            _ if publication.is_active_controller => i64::MAX,
+            Some(as_of) => {
+                let age_ms = clock.monotonic().saturating_sub(as_of).as_millis();
+                clock.wall_ms().saturating_sub(i64::try_from(age_ms).unwrap_or(i64::MAX))
+            }
+            None => i64::MIN,
+        };
+        self.0.image_as_of_ms.store(as_of_ms, Ordering::Release);
     }
 
     /// Announces that all of the node's components have applied the current metadata image.

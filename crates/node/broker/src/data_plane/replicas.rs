@@ -6,5 +6,7 @@ pub(crate) mod directory_moves;
 pub(crate) mod fetchers;
 pub(crate) mod logs;
 pub(crate) mod partitions;
+pub(crate) mod peer_repair;
+pub(crate) mod scrubber;
 pub(crate) mod settings;
 pub(crate) mod throttles;

@@ -129,6 +129,7 @@ impl Publisher {
             for delta in &next.deltas {
                 self.publish(delta).await;
             }
+            self.parts.writer.note_image_age(&next);
             if let Some(as_of) = next.complete_as_of {
                 self.parts.lease.mark_caught_up(as_of);
                 self.parts.tiering.iter().for_each(|tiering| tiering.mark_caught_up(as_of));

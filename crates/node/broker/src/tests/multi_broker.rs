@@ -14,6 +14,7 @@ mod lost_records;
 mod outage;
 mod read_your_writes;
 mod registration;
+mod repair;
 mod replication;
 mod sick_disks;
 mod throttles;

@@ -259,6 +259,41 @@ fn a_node_with_an_empty_disk_catches_up_from_a_snapshot() {
     quorum.wait_for_all("222222");
 }
 
+#[test]
+fn a_voter_with_a_zeroed_sector_fetches_its_log_again() {
+    let path = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
+    for is_leader in [false, true] {
+        let mut quorum = Quorum::started(11, &[]);
+        for number in 0..30 {
+            quorum.decide(&format!("{}", 100_000 + number));
+        }
+        quorum.wait_for_all("100029");
+        let leader = quorum.leader();
+        let damaged = (1..=3).find(|id| (*id == leader) == is_leader).unwrap();
+        let (process, node) = quorum.nodes.remove(&damaged).unwrap();
+        drop(node);
+        let disk = process.kill();
+        let intact = disk.content(path).unwrap();
+        let file = disk.open(path, keld_env::OpenMode::Write).unwrap();
+        file.write_all_at(&mut [std::io::IoSlice::new(&[0; 512])], 1024).unwrap();
+
+        quorum.start(damaged, disk);
+        quorum.decide("222222");
+        quorum.wait_for_all("222222");
+        let disk = quorum.nodes[&damaged].0.disk();
+        assert_eq!(disk.content(path).unwrap()[..2048], intact[..2048]);
+        assert_eq!(
+            disk.content(&path.with_added_extension("damaged")).unwrap()[2048..],
+            intact[2048..]
+        );
+
+        // It counts as a voter again.
+        drop(quorum.kill(damaged % 3 + 1));
+        quorum.decide("333333");
+        quorum.wait_for_all("333333");
+    }
+}
+
 fn voter(id: i32) -> Voter {
     let endpoint = Endpoint {
         name: "CONTROLLER".into(),

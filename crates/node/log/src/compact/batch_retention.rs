@@ -41,6 +41,8 @@ pub(crate) struct FilterRules {
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
     pub(crate) now_ms: i64,
+    /// The latest delete horizon that counts as passed.
+    pub(crate) expired_until_ms: i64,
     pub(crate) delete_retention_ms: i64,
 }
 
@@ -171,7 +173,7 @@ impl FilterRules {
         let is_kept =
             self.is_last_of_producer(header) || header.next_offset() == self.end || ends_group;
         let nothing = if is_kept { IfEmpty::Empty } else { IfEmpty::Drop };
-        let may_go = !header.is_control() || horizon.is_some_and(|at| at <= self.now_ms);
+        let may_go = !header.is_control() || horizon.is_some_and(|at| at <= self.expired_until_ms);
         if is_discardable && may_go {
             return nothing.into();
         }
@@ -309,7 +311,7 @@ impl FilterRules {
                 Some(key) => {
                     let is_newest = self.map.get(key).is_none_or(|newest| offset >= newest.offset);
                     let is_visible =
-                        !record.is_tombstone || horizon.is_none_or(|at| self.now_ms < at);
+                        !record.is_tombstone || horizon.is_none_or(|at| self.expired_until_ms < at);
                     is_newest && is_visible
                 }
                 None => {

@@ -105,6 +105,7 @@ impl Compaction {
             end: plan.end,
             last: plan.last.clone(),
             now_ms: options.now_ms,
+            expired_until_ms: options.now_ms.min(options.replicated_as_of_ms),
             delete_retention_ms: plan.config.delete_retention_ms,
         };
         Self {

@@ -19,6 +19,10 @@ pub struct CompactOptions {
     pub secret: [u8; 16],
     /// The current time in Unix milliseconds.
     pub now_ms: i64,
+    /// The latest time, in Unix milliseconds, at which every replica is known to have had all
+    /// committed records. Only tombstones and transaction markers that had expired by then are
+    /// removed, because a replica that missed one would keep the record that it cancels.
+    pub replicated_as_of_ms: i64,
 }
 
 /// The result of one compaction step.

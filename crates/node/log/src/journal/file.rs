@@ -89,8 +89,7 @@ impl JournalFile {
         self.position = 0;
         let size = (self.size * GROWTH).clamp(FIRST_BYTES, bytes_max);
         let needed = (size - self.size) * FREE_SPACE_FACTOR;
-        let has_space =
-            || shared.disk.space(&shared.path).is_ok_and(|it| it.usable_bytes >= needed);
+        let has_space = || shared.disk.space(&shared.path).is_ok_and(|it| it.fits(needed));
         if size == self.size || !has_space() {
             return Ok(());
         }

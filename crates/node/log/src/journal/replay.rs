@@ -1,7 +1,11 @@
 //! Replays a journal into the segments when a log directory is opened, before any log is loaded.
 //!
 //! Replay writes only bytes that the same segment already had at the same position, so it can be
-//! interrupted and repeated. The journal is removed once the segments are synced.
+//! interrupted and repeated. The journal is removed once all of it is applied and synced.
+//!
+//! After a failed sync, Linux keeps the unwritten pages in its cache and marks them clean. Replay
+//! therefore evicts a segment's pages before it reads them, and rewrites even matching bytes,
+//! because eviction skips pages that are in use.
 
 use super::entry::Entry;
 use super::file;
@@ -16,7 +20,8 @@ use keld_record::{BatchHeader, crc32c};
 use keld_types::{Offset, TopicPartition};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 
 /// The largest journal file that is read, in bytes: the upper limit of `keld.journal.bytes`.
 const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -24,6 +29,9 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 /// If at least this many segments may need a journal replay, the replay syncs the whole file system
 /// once instead of syncing each segment file.
 const VOLUME_SYNC_MIN: usize = 16;
+
+/// The most bytes of a segment that are rewritten at a time.
+const REWRITE_BYTES: usize = 1 << 20;
 
 /// The result of replaying a log directory's journal.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -39,6 +47,9 @@ pub struct JournalReplay {
     /// The partitions that lost acknowledged records: neither the segment file nor the write-ahead
     /// journal has an intact copy.
     pub damaged: Vec<TopicPartition>,
+    /// The partitions that could not be replayed, each with its inaccessible file. The journal is
+    /// kept for them, and their logs do not open until a later replay succeeds.
+    pub pending: BTreeMap<TopicPartition, PathBuf>,
 }
 
 /// The journal entries for one segment, keyed by the position and length of their byte range in the
@@ -64,14 +75,21 @@ pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError>
     }
     let mut report = JournalReplay { was_found: !contents.is_empty(), ..JournalReplay::default() };
     let by_lease = index(&contents);
-    let leased = if by_lease.is_empty() { Vec::new() } else { find_leases(shared)? };
+    let leased = if by_lease.is_empty() { Vec::new() } else { find_leases(shared, &mut report)? };
     let syncs_volume = shared.volume.is_some() && leased.len() >= VOLUME_SYNC_MIN;
+    if syncs_volume {
+        // Only clean pages can be evicted.
+        shared.sync_volume()?;
+    }
+
     for (partition, id) in leased {
         let Some(entries) = by_lease.get(&id) else { continue };
         let dir = shared.path.join(partition.to_string());
         let segment = match replay_segment(shared, &dir, entries, !syncs_volume) {
-            // Already logged. Loading the log reports the file again, and fails only that partition.
-            Err(error) if error.is_unusable() => continue,
+            Err(LogError::Unusable { path, .. }) => {
+                report.pending.insert(partition, path);
+                continue;
+            }
             result => result?,
         };
         report.restored_segments += usize::from(segment.restored_bytes > 0);
@@ -88,7 +106,14 @@ pub(crate) fn replay(shared: &DirectoryState) -> Result<JournalReplay, LogError>
     }
     if report.was_found {
         shared.write_checkpoints()?;
-        file::remove_all(shared)?;
+        if report.pending.is_empty() {
+            file::remove_all(shared)?;
+        } else {
+            tracing::error!(
+                dir = %shared.path.display(), files = ?report.pending.values(),
+                "keeping the journal for inaccessible partitions: restore access and restart"
+            );
+        }
         tracing::info!(
             dir = %shared.path.display(), segments = report.restored_segments,
             bytes = report.restored_bytes, "replayed the journal"
@@ -114,8 +139,12 @@ fn index(contents: &[Vec<u8>]) -> BTreeMap<LeaseId, Entries<'_>> {
 }
 
 /// Lists the journal lease files in the directories of all current replicas. Each such file permits
-/// the write-ahead journal to be replayed into one segment.
-fn find_leases(shared: &DirectoryState) -> Result<Vec<(TopicPartition, LeaseId)>, LogError> {
+/// the write-ahead journal to be replayed into one segment. A directory that cannot be listed may
+/// have leases, so it is added to `report` as pending.
+fn find_leases(
+    shared: &DirectoryState,
+    report: &mut JournalReplay,
+) -> Result<Vec<(TopicPartition, LeaseId)>, LogError> {
     let list =
         |dir: &Path| shared.disk.list(dir).map_err(|error| shared.failure("list", dir, error));
     let mut leases = Vec::new();
@@ -125,7 +154,10 @@ fn find_leases(shared: &DirectoryState) -> Result<Vec<(TopicPartition, LeaseId)>
             continue;
         };
         let files = match list(&shared.path.join(&dir.name)) {
-            Err(error) if error.is_unusable() => continue,
+            Err(LogError::Unusable { path, .. }) => {
+                report.pending.insert(partition, path);
+                continue;
+            }
             files => files?,
         };
         let names = files.iter().filter_map(|file| file_names::parse_file_name(&file.name));
@@ -152,13 +184,25 @@ fn replay_segment(
         Err(error) => return Err(shared.failure("open", &path, error)),
     };
     let unreadable = |error| shared.failure("read", &path, error);
+    let sync = || match must_sync {
+        true => file.sync_data().map_err(|error| shared.failure("sync", &path, error)),
+        false => Ok(()),
+    };
+    sync()?;
+    file.evict(first.position);
+
     let mut size = file.len().map_err(unreadable)?;
+    let mut matching: Vec<Range<u64>> = Vec::new();
     let mut missing = Vec::new();
     let mut found = Vec::new();
     for (entry, data) in entries.values() {
         found.resize(entry.length as usize, 0);
         let read = file.read_at(&mut found, entry.position).map_err(unreadable)?;
         if read == found.len() && crc32c(&found) == entry.crc {
+            match matching.last_mut().filter(|last| last.end == entry.position) {
+                Some(last) => last.end += u64::from(entry.length),
+                None => matching.push(entry.position..entry.position + u64::from(entry.length)),
+            }
             continue;
         }
         if data.is_some_and(|data| has_other_batch(file.as_ref(), size, entry.position, data)) {
@@ -167,6 +211,14 @@ fn replay_segment(
             return Ok(replayed);
         }
         missing.push((entry, data));
+    }
+
+    for range in matching {
+        match rewrite(file.as_ref(), range).map_err(|error| shared.failure("write", &path, error)) {
+            // A full copy-on-write file system must not prevent the start.
+            Ok(()) | Err(LogError::NoSpace { .. }) => {}
+            Err(error) => return Err(error),
+        }
     }
     for (entry, data) in missing {
         if entry.position > size {
@@ -183,11 +235,19 @@ fn replay_segment(
             .map_err(|error| shared.failure("write", &path, error))?;
         replayed.restored_bytes += u64::from(entry.length);
     }
-    if must_sync {
-        // After a kill, even bytes that were already there may be only in the page cache.
-        file.sync_data().map_err(|error| shared.failure("sync", &path, error))?;
-    }
+    sync()?;
     Ok(replayed)
+}
+
+/// Writes a byte range of `file` over itself, so that the next sync writes it to the disk.
+fn rewrite(file: &dyn File, range: Range<u64>) -> io::Result<()> {
+    let end = range.end;
+    for position in range.step_by(REWRITE_BYTES) {
+        let mut bytes = vec![0; (end - position).min(REWRITE_BYTES as u64) as usize];
+        let read = file.read_at(&mut bytes, position)?;
+        file.write_all_at(&mut [IoSlice::new(&bytes[..read])], position)?;
+    }
+    Ok(())
 }
 
 /// Whether the segment `file` conflicts with `data`, the batches that the journal would restore at

@@ -117,6 +117,7 @@ impl PartitionLog {
         };
         if rules == ProducerChecks::Client
             && let Some(duplicate) = self.find_duplicate(batches)
+            && !self.is_false_duplicate(batches, &duplicate, leader_epoch)?
         {
             return Ok(duplicate);
         }
@@ -260,6 +261,20 @@ impl PartitionLog {
         })
     }
 
+    /// Whether the batch only shares its sequence numbers with `duplicate`. The sequence check then
+    /// rejects it.
+    fn is_false_duplicate(
+        &mut self,
+        batches: &[Validated],
+        duplicate: &AppendInfo,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<bool, LogError> {
+        match batches {
+            [batch] => self.differs_from_stored(batch, duplicate.first_offset, leader_epoch),
+            _ => Ok(false),
+        }
+    }
+
     /// Returns the result of the earlier append if a single batch was rejected as out of order but
     /// is already in the log. Otherwise returns the rejection, `error`.
     #[cold]
@@ -270,7 +285,7 @@ impl PartitionLog {
     ) -> Result<AppendInfo, AppendError> {
         if let (AppendError::OutOfOrderSequence { .. }, [batch]) = (&error, batches)
             && !InjectedBug::RetryNotRecognized.is_injected()
-            && let Some(original) = self.find_late_retry(&batch.header)?
+            && let Some(original) = self.find_late_retry(batch)?
         {
             return Ok(self.duplicate(&original));
         }

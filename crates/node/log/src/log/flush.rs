@@ -4,7 +4,7 @@
 //! [`PartitionLog::prepare_flush`] under the lock, [`FlushJob::run`] on any thread, and
 //! [`PartitionLog::complete_flush`] under the lock again. A failed sync is never retried.
 
-use super::PartitionLog;
+use super::{PartitionLog, recovery_state};
 use crate::directory_state::DirectoryState;
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
@@ -333,6 +333,9 @@ impl PartitionLog {
             self.note(removed).ok();
             self.unsynced.sealed.retain(|held| !scope.sealed.contains(&held.base_offset));
             self.unsynced.since_ms = (self.durable < self.log_end).then_some(now_ms);
+            if scope.end_position.1 >= recovery_state::INTERVAL_BYTES {
+                self.save_recovery_state();
+            }
         }
         Ok(self.durable)
     }

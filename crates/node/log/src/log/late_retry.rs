@@ -6,14 +6,16 @@
 //! reports records as failed that are in the log (KAFKA-9199).
 //!
 //! A retry is acknowledged only if its batch is found. A low sequence number alone proves nothing,
-//! because a producer's first batch in a partition may have any sequence number.
+//! because a producer's first batch in a partition may have any sequence number. Equal sequence
+//! numbers prove nothing either: a promoted mirror has the batches of another cluster's producers,
+//! whose IDs can equal local ones. The records are therefore compared.
 
 use super::PartitionLog;
 use crate::error::LogError;
 use crate::producers::BatchMetadata;
 use crate::segment_scan::LOOKUP_WINDOW;
-use keld_record::{BatchHeader, TimestampType, decrement_sequence};
-use keld_types::{Offset, ProducerId};
+use keld_record::{BatchHeader, RecordBatch, TimestampType, Validated, decrement_sequence};
+use keld_types::{LeaderEpoch, Offset, ProducerId};
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -30,12 +32,57 @@ impl PartitionLog {
     #[cold]
     pub(super) fn find_late_retry(
         &mut self,
-        retry: &BatchHeader,
+        retry: &Validated,
     ) -> Result<Option<BatchMetadata>, LogError> {
-        match self.nonblocking(|log| log.search_sequence(retry)) {
-            Ok(found) => {
-                Ok(found.filter(|stored| repeats(retry, stored)).as_ref().map(BatchMetadata::of))
-            }
+        let stored = self.search_now(|log| match log.search_sequence(&retry.header)? {
+            Some(header) => log.batch_at(header.base_offset),
+            None => Ok(None),
+        })?;
+        let original = stored.filter(|stored| repeats(retry, stored));
+        Ok(original.map(|original| BatchMetadata::of(original.header())))
+    }
+
+    /// Whether `retry` is known to have other records than the batch at `offset`, which is one of
+    /// its producer's last five and has its sequence numbers.
+    ///
+    /// Only a batch of an earlier leader epoch can be another cluster's. One that is deleted,
+    /// compacted or not in the page cache counts as repeated, as in Kafka. So does one that differs
+    /// only in its timestamps, because a client may rebuild a batch to send it again.
+    #[cold]
+    pub(super) fn differs_from_stored(
+        &mut self,
+        retry: &Validated,
+        offset: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<bool, LogError> {
+        if self.epoch_for_offset(offset).is_none_or(|epoch| epoch == leader_epoch) {
+            return Ok(false);
+        }
+        let stored = self.search_now(|log| log.batch_at(offset))?;
+        Ok(stored.is_some_and(|stored| {
+            stored.header().record_count == retry.header.record_count
+                && !has_same_records(retry, &stored)
+        }))
+    }
+
+    /// Reads the intact batch whose base offset is `offset`, if the log has one.
+    fn batch_at(&mut self, offset: Offset) -> Result<Option<RecordBatch>, LogError> {
+        let Some((&base, _)) = self.segments.range(..=offset).next_back() else { return Ok(None) };
+        let found = self.translate(base, offset)?;
+        let Some((position, header)) = found.filter(|(_, it)| it.base_offset == offset) else {
+            return Ok(None);
+        };
+        let batch = self.read_batch(base, position, &header)?;
+        Ok(Some(batch).filter(|batch| batch.verify_crc().is_ok()))
+    }
+
+    /// Runs `search` without waiting for the disk. Only a fatal error is returned.
+    fn search_now(
+        &mut self,
+        search: impl FnOnce(&mut Self) -> Result<Option<RecordBatch>, LogError>,
+    ) -> Result<Option<RecordBatch>, LogError> {
+        match self.nonblocking(search) {
+            Ok(found) => Ok(found),
             Err(error) if error.is_fatal() => Err(self.note_error(error)),
             Err(error) => {
                 tracing::debug!(partition = %self.partition, %error, "cannot search for a retry");
@@ -120,13 +167,35 @@ impl PartitionLog {
 }
 
 /// Whether `retry` repeats `stored`, which has the same producer, epoch and first sequence number.
-///
-/// `CreateTime` timestamps expose a producer that reuses sequence numbers for new records, for
-/// example after its virtual machine was restored. Checksums can differ if the leader recompresses.
-fn repeats(retry: &BatchHeader, stored: &BatchHeader) -> bool {
-    let is_restamped = [retry, stored]
-        .iter()
-        .any(|header| header.timestamp_type() == TimestampType::LogAppendTime);
-    retry.last_sequence() == stored.last_sequence()
-        && (is_restamped || retry.max_timestamp == stored.max_timestamp)
+fn repeats(retry: &Validated, stored: &RecordBatch) -> bool {
+    let (new, old) = (&retry.header, stored.header());
+    let is_restamped =
+        [new, old].iter().any(|header| header.timestamp_type() == TimestampType::LogAppendTime);
+    // With `LogAppendTime`, the base timestamp stays the producer's unless the batch is re-encoded.
+    let lost_base = |header: &BatchHeader| {
+        header.base_timestamp == header.max_timestamp || header.delete_horizon_ms().is_some()
+    };
+    let has_same_time = match is_restamped {
+        true => new.base_timestamp == old.base_timestamp || retry.rewritten || lost_base(old),
+        false => new.max_timestamp == old.max_timestamp,
+    };
+    has_same_time && new.last_sequence() == old.last_sequence() && has_same_records(retry, stored)
+}
+
+/// Whether two batches have the same keys, values and headers. Payloads that differ are decoded,
+/// because a leader may have recompressed or restamped them.
+fn has_same_records(retry: &Validated, stored: &RecordBatch) -> bool {
+    if retry.payload == stored.payload() {
+        return true;
+    }
+
+    let Ok(retry) = RecordBatch::parse(&retry.to_bytes()) else { return false };
+    let (Ok(new_records), Ok(old_records)) = (retry.records(), stored.records()) else {
+        return false;
+    };
+    retry.header().record_count == stored.header().record_count
+        && new_records.zip(old_records).all(|pair| {
+            let (Ok(new), Ok(old)) = pair else { return false };
+            (new.key, new.value, new.headers) == (old.key, old.value, old.headers)
+        })
 }

@@ -1,6 +1,7 @@
 //! Opens a log from its files: resolves an interrupted compaction, then loads the segments, log end
 //! offset, leader epochs and producer state.
 
+use super::recovery_state::SavedProducers;
 use super::{DamagedRange, PartitionLog};
 use crate::checkpoint;
 use crate::config::LogConfig;
@@ -40,6 +41,8 @@ pub(crate) struct LogSetup {
     /// The current time in Unix milliseconds.
     pub(crate) now_ms: i64,
     pub(crate) shutdown: Shutdown,
+    /// Whether to verify the records below the recovery point too, after any kind of shutdown.
+    pub(crate) verifies_all: bool,
     /// The checkpointed offset below which all records were synced to disk.
     pub(crate) recovery_point: Offset,
     /// The checkpointed log start offset.
@@ -80,6 +83,7 @@ impl PartitionLog {
         }
         let (topic_id, now_ms, shutdown) = (setup.topic_id, setup.now_ms, setup.shutdown);
         let high_watermark = setup.high_watermark;
+        let verifies_all = setup.verifies_all;
         let mut log = Self::blank(shared, dir, setup);
         log.names.inside.made = u64::from(is_new);
         log.names.is_own_unsynced = is_new;
@@ -88,7 +92,7 @@ impl PartitionLog {
         log.drop_emptied_segments()?;
         log.load_epochs()?;
         let (saved_epochs, recovery_point) = (log.epochs.clone(), log.durable);
-        log.load_end(shutdown, now_ms)?;
+        log.load_end(shutdown, verifies_all, now_ms)?;
         log.epochs.truncate_from_end(log.log_end);
         log.fill_epochs()?;
         log.restore_remote_epochs()?;
@@ -144,6 +148,9 @@ impl PartitionLog {
             txn_index: None,
             unusable: None,
             lost: Vec::new(),
+            recovery_state: Default::default(),
+            is_patch_refused: false,
+            scrub_findings: Vec::new(),
         }
     }
 
@@ -376,10 +383,18 @@ impl PartitionLog {
     }
 
     /// Determines the log end offset, running recovery if needed.
-    fn load_end(&mut self, shutdown: Shutdown, now_ms: i64) -> Result<(), LogError> {
+    fn load_end(
+        &mut self,
+        shutdown: Shutdown,
+        verifies_all: bool,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
         let marked = self.load_damage_mark()?;
         if self.segments.is_empty() {
             return self.load_empty(now_ms);
+        }
+        if verifies_all {
+            return self.recover(Offset::ZERO, now_ms);
         }
         let end = match (shutdown, marked) {
             (Shutdown::Clean, false) => match self.end_of_active() {
@@ -395,9 +410,9 @@ impl PartitionLog {
         match end {
             Some(end) if end == self.durable => {
                 self.log_end = end;
-                self.finish_load(end, now_ms)
+                self.finish_load(end, None, now_ms)
             }
-            Some(_) | None => self.recover(now_ms),
+            Some(_) | None => self.recover(self.first_unverified(), now_ms),
         }
     }
 
@@ -450,11 +465,12 @@ impl PartitionLog {
     }
 
     /// Finishes loading the log: sets the log start offset and rebuilds the producer state,
-    /// starting from a producer snapshot at or below the offset `snapshot_max`. The log end offset
-    /// must already be known.
+    /// starting from `saved` or else from a producer snapshot at or below the offset
+    /// `snapshot_max`. The log end offset must already be known.
     pub(super) fn finish_load(
         &mut self,
         snapshot_max: Offset,
+        saved: Option<SavedProducers>,
         now_ms: i64,
     ) -> Result<(), LogError> {
         let first = self.segments.first_key_value().map_or(self.log_end, |(base, _)| *base);
@@ -469,6 +485,11 @@ impl PartitionLog {
             );
             return self.restart_at(start, now_ms);
         }
-        self.replay_producers(snapshot_max, now_ms)
+        let from = self.load_snapshot(snapshot_max, now_ms)?;
+        let Some(saved) = saved.filter(|saved| saved.end > from) else {
+            return self.replay_producers_from(from, now_ms);
+        };
+        self.producers = saved.producers;
+        self.replay_producers_from(saved.end, now_ms)
     }
 }

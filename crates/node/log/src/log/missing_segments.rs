@@ -100,6 +100,15 @@ impl PartitionLog {
             ));
         }
         let local_start = self.local_start;
+        if let Some(found) = self.scrub_findings.iter().find(|it| it.range.to > local_start) {
+            let DamagedRange { from, to } = found.range;
+            let path = SegmentFile::Log.path(&self.dir, found.base);
+            return Some(format!(
+                "records from offset {from} to {to} are corrupt in {}, and no other replica has \
+                 supplied them yet",
+                path.display()
+            ));
+        }
         self.lost.retain(|lost| lost.reported_below > local_start);
         if let Some(LostRange { range, cause, .. }) = self.lost.first() {
             let DamagedRange { from, to } = range;

@@ -30,6 +30,15 @@ impl PartitionLog {
         now_ms: i64,
     ) -> Result<(), LogError> {
         let from = self.load_snapshot(snapshot_max, now_ms)?;
+        self.replay_producers_from(from, now_ms)
+    }
+
+    /// Applies the batches from `from` on to the producer state, which must be that at `from`.
+    pub(super) fn replay_producers_from(
+        &mut self,
+        from: Offset,
+        now_ms: i64,
+    ) -> Result<(), LogError> {
         self.extend_windows(from)?;
         if from >= self.log_end {
             return Ok(());
@@ -70,7 +79,10 @@ impl PartitionLog {
         let Some(base) = below.map(|(base, _)| *base).filter(|_| !self.producers.is_empty()) else {
             return Ok(());
         };
-        let (start, size) = (self.position_near_end(base)?, self.segment_size(base));
+        let size = self.segment_size(base);
+        let is_inside = end < self.log_end && !self.segments.contains_key(&end);
+        let stop = if is_inside { self.floor_position(base, end)? } else { size };
+        let start = self.position_before(base, stop)?;
         let file = self.log_file(base)?;
         let mut buffer = scan_window(size);
         let mut scan = HeaderScan::new(file.as_ref(), start, size, &mut buffer);
@@ -100,12 +112,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Returns the file position of a batch near the end of the segment at `base`, using the offset
-    /// index. The batch starts at least `WINDOW_BYTES` before the end. Returns 0 for a smaller
-    /// segment.
-    fn position_near_end(&self, base: Offset) -> Result<u64, LogError> {
+    /// Returns the file position of a batch of the segment at `base` that starts at least
+    /// `WINDOW_BYTES` before `stop`, using the offset index. Returns 0 if `stop` is smaller.
+    fn position_before(&self, base: Offset, stop: u64) -> Result<u64, LogError> {
         let Some(segment) = self.segments.get(&base) else { return Ok(0) };
-        let Some(wanted) = segment.size.checked_sub(WINDOW_BYTES) else { return Ok(0) };
+        let Some(wanted) = stop.checked_sub(WINDOW_BYTES) else { return Ok(0) };
         let below = |entry: &OffsetEntry| u64::from(entry.position) <= wanted;
         let entry = match &segment.offsets {
             Index::Memory(entries) => index::last_where(entries, below),

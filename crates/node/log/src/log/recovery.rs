@@ -63,11 +63,15 @@ enum RecoveryAction {
 }
 
 impl PartitionLog {
-    /// Verifies the log from the recovery point on. Truncates an incompletely written tail, and
-    /// records other corruption as damaged ranges.
-    pub(super) fn recover(&mut self, now_ms: i64) -> Result<(), LogError> {
+    /// The offset at which recovery must start: the first damaged one, or the recovery point.
+    pub(super) fn first_unverified(&self) -> Offset {
+        self.damaged.first().map_or(self.durable, |range| range.from)
+    }
+
+    /// Verifies the log from the offset `from` or an earlier one on. Truncates an incompletely
+    /// written tail, and records other corruption as damaged ranges.
+    pub(super) fn recover(&mut self, from: Offset, now_ms: i64) -> Result<(), LogError> {
         let recovery_point = self.durable;
-        let from = self.damaged.first().map_or(recovery_point, |range| range.from);
         self.damaged.clear();
         let first = self.segments.range(..=from).next_back().map(|(base, _)| *base);
         let bases: Vec<Offset> = match first {
@@ -75,7 +79,9 @@ impl PartitionLog {
             None => self.segments.keys().copied().collect(),
         };
         let snapshot_max = bases.first().copied().unwrap_or(self.local_start);
-        let mut end = snapshot_max;
+        let (mut prefix, saved) =
+            self.load_recovery_state(snapshot_max, from.min(recovery_point), now_ms)?.unzip();
+        let mut end = saved.as_ref().map_or(snapshot_max, |saved| saved.end);
         let mut has_gaps = self.config.compact || self.was_compacted();
         for base in bases {
             if !self.segments.contains_key(&base) {
@@ -92,7 +98,8 @@ impl PartitionLog {
                 }
                 self.damaged.push(DamagedRange { from: end, to: base });
             }
-            let (next, cut) = self.recover_segment(base, base.max(end), &mut has_gaps)?;
+            let (next, cut) =
+                self.recover_segment(base, prefix.take(), base.max(end), &mut has_gaps)?;
             if is_behind_gap && end >= recovery_point && self.segment_size(base) == 0 {
                 // The segment after the gap is empty, so dropping it loses nothing.
                 self.drop_segments_from(base)?;
@@ -121,29 +128,38 @@ impl PartitionLog {
             self.write_damage_mark()?;
         }
         self.sync_recovered(snapshot_max)?;
-        self.finish_load(snapshot_max, now_ms)
+        self.finish_load(snapshot_max, saved, now_ms)
     }
 
     /// Verifies the batches of the segment at `base` during recovery. Returns the offset after its
     /// last batch, and whether recovery truncated the segment. Sets `has_gaps` if offsets are
-    /// missing, as after compaction.
+    /// missing, as after compaction. `prefix` is the state of the segment's first batches, if they
+    /// need no verification.
     fn recover_segment(
         &mut self,
         base: Offset,
+        prefix: Option<Segment>,
         expected: Offset,
         has_gaps: &mut bool,
     ) -> Result<(Offset, bool), LogError> {
         let Some(old) = self.segments.get(&base) else { return Ok((expected, false)) };
-        let mut built = Segment::empty(base, old.created_ms, old.jitter_ms);
+        let mut built =
+            prefix.unwrap_or_else(|| Segment::empty(base, old.created_ms, old.jitter_ms));
         built.has_no_index_files = old.has_no_index_files;
         built.has_no_txn_index = old.has_no_txn_index;
         let size = old.size;
         let file = self.log_file(base)?;
         let mut window = scan_window(size);
-        let mut scan = HeaderScan::new(file.as_ref(), 0, size, &mut window);
+        let mut scan = HeaderScan::new(file.as_ref(), built.size, size, &mut window);
         let mut next = expected;
+        let mut is_evicted = false;
         loop {
             let position = scan.position();
+            if !is_evicted && next >= self.durable && position < size {
+                // A failed sync leaves pages in the cache that the disk does not have.
+                scan.evict_rest();
+                is_evicted = true;
+            }
             let mut is_short = false;
             let header = match scan.next() {
                 Ok(Some((_, header))) => Some(header),
@@ -417,6 +433,7 @@ impl PartitionLog {
         let was_active = base == self.active_base();
         self.origin.is_unchanged = false;
         self.segments.remove(&base);
+        self.scrub_findings.retain(|location| location.base != base);
         self.unsynced.sealed.retain(|held| held.base_offset != base);
         if was_active {
             self.active_file.close();
@@ -455,6 +472,7 @@ impl PartitionLog {
     pub(super) fn write_damage_mark(&mut self) -> Result<(), LogError> {
         let path = self.dir.join(DAMAGE_MARK);
         if self.damaged.is_empty() {
+            self.is_patch_refused = false;
             if self.shared.remove_if_there(&path)? {
                 self.shared.sync_dir(&self.dir)?;
             }

@@ -9,7 +9,7 @@ use crate::file_names::SegmentFile;
 use crate::index::{self, Index, TimeEntry};
 use crate::segment::MaxTimestamp;
 use crate::segment_scan::{HeaderScan, LOOKUP_WINDOW, SCAN_WINDOW, ScanError};
-use keld_record::{BatchHeader, Record};
+use keld_record::{BatchHeader, Record, RecordBatch, RecordError};
 use keld_types::{LeaderEpoch, Offset};
 use std::cell::Cell;
 
@@ -167,11 +167,29 @@ impl PartitionLog {
         header: &BatchHeader,
         wanted: impl Fn(&Record) -> bool,
     ) -> Result<Option<Record>, LogError> {
-        let corrupt = |log: &Self, reason: String| LogError::Corrupt {
-            path: SegmentFile::Log.path(&log.dir, base),
-            position,
-            reason,
-        };
+        let batch = self.read_batch(base, position, header)?;
+        let corrupt = |error: RecordError| self.corrupt_at(base, position, error.to_string());
+        for record in batch.records().map_err(corrupt)? {
+            let record = record.map_err(corrupt)?;
+            if wanted(&record) {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
+    }
+
+    fn corrupt_at(&self, base: Offset, position: u64, reason: String) -> LogError {
+        LogError::Corrupt { path: SegmentFile::Log.path(&self.dir, base), position, reason }
+    }
+
+    /// Reads the batch with `header`, at `position` in the segment at `base`, into memory.
+    pub(super) fn read_batch(
+        &mut self,
+        base: Offset,
+        position: u64,
+        header: &BatchHeader,
+    ) -> Result<RecordBatch, LogError> {
+        let corrupt = |log: &Self, reason: String| log.corrupt_at(base, position, reason);
         if header.size() > BATCH_BYTES_MAX {
             return Err(corrupt(self, format!("a batch of {} bytes", header.size())));
         }
@@ -183,15 +201,7 @@ impl PartitionLog {
         bytes.truncate(read);
         let batch = keld_record::stored_batches(bytes.into()).next();
         let batch = batch.ok_or_else(|| corrupt(self, "truncated batch".to_owned()))?;
-        let batch = batch.map_err(|error| corrupt(self, error.to_string()))?;
-        let records = batch.records().map_err(|error| corrupt(self, error.to_string()))?;
-        for record in records {
-            let record = record.map_err(|error| corrupt(self, error.to_string()))?;
-            if wanted(&record) {
-                return Ok(Some(record));
-            }
-        }
-        Ok(None)
+        batch.map_err(|error| corrupt(self, error.to_string()))
     }
 
     /// Returns the offset of the last entry in a segment's time index whose timestamp is at or

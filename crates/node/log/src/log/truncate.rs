@@ -135,6 +135,12 @@ impl PartitionLog {
         base: Offset,
         offset: Offset,
     ) -> Result<Option<(u64, Offset)>, LogError> {
+        // A corrupt header can mislead the lookup.
+        let mut locations = self.damage_locations.iter().filter(|it| it.base == base);
+        if let Some(location) = locations.find(|it| it.range.from == offset && it.range.to > offset)
+        {
+            return Ok(Some((location.start, offset)));
+        }
         match self.translate(base, offset) {
             Ok(found) => Ok(found.map(|(position, header)| (position, header.base_offset))),
             Err(LogError::Corrupt { position, .. }) if !self.damaged.is_empty() => {
@@ -157,6 +163,7 @@ impl PartitionLog {
         self.damaged.retain(|range| range.from < end);
         self.lost.retain(|lost| lost.range.from < end);
         self.damage_locations.retain(|spot| spot.range.to <= end);
+        self.scrub_findings.retain(|spot| spot.range.to <= end);
         if let Some(range) = self.damaged.last_mut() {
             range.to = range.to.min(end);
         }

@@ -39,6 +39,7 @@ pub(crate) fn options(now_ms: i64) -> CompactOptions {
         step_bytes: 2000,
         secret: [42; 16],
         now_ms,
+        replicated_as_of_ms: i64::MAX,
     }
 }
 

@@ -344,3 +344,53 @@ fn a_failed_background_sync_keeps_the_journal() {
     assert!(node.directory.close_cleanly(BrokerEpoch::new(1)).is_err());
     assert_eq!(values(&node.disk.crashed(Crash::PowerLossAll)), "s0 s1 j2 j3 j4");
 }
+
+#[test]
+fn a_replay_does_not_trust_the_page_cache_after_a_failed_sync() {
+    let node = Node::journaled();
+    fail_once(&node.disk, DiskOperation::Sync, ErrorKind::Other);
+    assert!(node.journal.sync_segments().is_err());
+
+    let disk = node.disk.crashed(Crash::Killed);
+    assert!(open_directory(&disk).journal_replay().restored_bytes > 0);
+    assert_eq!(values(&disk.crashed(Crash::PowerLossAll)), "s0 s1 j2 j3 j4");
+}
+
+#[test]
+fn recovery_does_not_build_on_bytes_that_a_failed_sync_left_in_the_page_cache() {
+    let mut node = Node::new(&LogConfig::default());
+    append(&mut node.log, &[b"lost"]);
+    fail_once(&node.disk, DiskOperation::Sync, ErrorKind::Other);
+    assert!(node.log.flush(NOW).is_err());
+
+    let disk = node.disk.crashed(Crash::Killed);
+    let directory = open_directory(&disk);
+    let mut log = open_log(&directory, &LogConfig::default()).unwrap();
+    append(&mut log, &[b"n2"]);
+    log.flush(NOW).unwrap();
+    assert_eq!(values(&disk.crashed(Crash::PowerLossAll)), "s0 s1 n2");
+}
+
+#[test]
+fn the_journal_is_kept_for_a_segment_that_cannot_be_opened() {
+    let disk = Node::journaled().disk.crashed(Crash::PowerLossAll);
+    fail_once(&disk, DiskOperation::Open, ErrorKind::PermissionDenied);
+    let directory = open_directory(&disk);
+    let error = open_log(&directory, &LogConfig::default()).unwrap_err();
+    assert!(error.to_string().contains(SEGMENT), "{error}");
+    assert!(directory.start_journal(1, 1).is_none(), "it would overwrite the kept one");
+    directory.close_cleanly(BrokerEpoch::new(1)).unwrap();
+
+    assert_eq!(values(&disk.crashed(Crash::PowerLossAll)), "s0 s1 j2 j3 j4");
+}
+
+/// Fails the next `operation` on the segment.
+fn fail_once(disk: &SimDisk, operation: DiskOperation, kind: ErrorKind) {
+    disk.inject(DiskFault {
+        operation: Some(operation),
+        path_contains: SEGMENT.into(),
+        skip: 0,
+        times: 1,
+        effect: FaultEffect::Error(kind),
+    });
+}

@@ -7,7 +7,7 @@ use crate::support::{
 use bytes::Bytes;
 use keld_env::sim::{Simulation, SlowReads};
 use keld_log::{AppendError, LogConfig, LogDirectory, PartitionLog};
-use keld_record::{TimestampType, increment_sequence};
+use keld_record::{Compression, CompressionTarget, TimestampType, increment_sequence};
 use std::time::Duration;
 
 fn small() -> LogConfig {
@@ -181,4 +181,46 @@ fn the_search_does_not_wait_for_the_disk() {
     assert_eq!(retry(&mut log, &from(7, 0, 1)), None);
     assert_eq!(page_cache.stalls(), 0);
     assert_eq!(write(&mut log, &from(7, 10, 1)), 10);
+}
+
+#[test]
+fn other_records_with_the_sequence_numbers_of_a_promoted_mirror_are_not_acknowledged() {
+    for timestamp_type in [TimestampType::LogAppendTime, TimestampType::CreateTime] {
+        let mut config = LogConfig::default();
+        config.append.timestamp_type = timestamp_type;
+        let (_disk, _directory, mut log) = fresh(&config);
+        for sequence in 0..10 {
+            append_bytes(&mut log, &from(7, sequence, 1), 0, NOW + 5).unwrap();
+        }
+
+        let mut send = |sequence, value: &[u8], timestamp| {
+            let bytes = batch(&[value], timestamp, Some(Producer { id: 7, epoch: 0, sequence }));
+            match append_bytes(&mut log, &bytes, 1, NOW) {
+                Ok(info) => Some(info.is_duplicate),
+                Err(AppendError::OutOfOrderSequence { .. }) => None,
+                Err(other) => panic!("{other}"),
+            }
+        };
+        // One batch is among the producer's last five, and the other is older.
+        for sequence in [0, 7] {
+            assert_eq!(send(sequence, b"new", NOW), None);
+            assert_eq!(send(sequence, b"x", NOW), Some(true));
+        }
+        assert_eq!(send(0, b"x", NOW + 1), None);
+        assert_eq!(send(7, b"x", NOW + 1), Some(true), "as in Kafka");
+    }
+}
+
+#[test]
+fn a_retry_is_recognized_after_the_topics_codec_changed() {
+    let mut config = LogConfig::default();
+    config.append.compression = CompressionTarget::Codec(Compression::Gzip.into());
+    config.append.timestamp_type = TimestampType::LogAppendTime;
+    let (_disk, _directory, mut log) = fresh(&config);
+    write_five(&mut log, 0);
+    write_five(&mut log, 5);
+
+    config.append.compression = CompressionTarget::Producer;
+    log.set_config(config);
+    assert_eq!(retry(&mut log, &from(7, 0, 1)), Some(0));
 }

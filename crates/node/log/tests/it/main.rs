@@ -21,6 +21,8 @@ mod missing_files;
 mod offset_gaps;
 mod old_formats;
 mod reading;
+mod recovery_state;
+mod repair;
 mod retention;
 mod shutdown_manifest;
 mod support;

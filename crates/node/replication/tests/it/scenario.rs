@@ -361,6 +361,7 @@ impl Runner {
             last_fetched_epoch: epoch("last-epoch"),
             log_start: Offset::new(command.number("log-start").unwrap_or(0)),
             awaits_durability: false,
+            is_repair: false,
         };
         let broker_epoch = BrokerEpoch::new(command.number("broker-epoch").unwrap_or(-1));
         match self.cluster().ask_as(&leader, id, broker_epoch, asked) {

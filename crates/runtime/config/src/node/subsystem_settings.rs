@@ -33,6 +33,10 @@ pub struct LogManagerConfig {
     /// `keld.journal.bytes`: the size limit of each log directory's write-ahead journal, which
     /// makes small appends to many partitions durable with one disk write. 0 disables the journal.
     pub journal_bytes: i64,
+    /// `keld.scrub.bytes.per.second`: the read rate of the background scrub. 0 disables it.
+    pub scrub_bytes_per_second: i64,
+    /// `keld.scrub.interval.ms`: the time between the starts of two scrubs.
+    pub scrub_interval_ms: i64,
     /// `log.dir.failure.timeout.ms`: how long Kafka lets a failed log directory go unreported to
     /// the controller before it shuts down. The option has no effect in Keld.
     pub dir_failure_timeout_ms: i64,
@@ -50,6 +54,8 @@ impl LogManagerConfig {
                 .int("log.flush.start.offset.checkpoint.interval.ms"),
             initial_task_delay_ms: parsed.long("log.initial.task.delay.ms"),
             disk_free_min_bytes: parsed.long("keld.disk.free.min.bytes"),
+            scrub_bytes_per_second: parsed.long("keld.scrub.bytes.per.second"),
+            scrub_interval_ms: parsed.long("keld.scrub.interval.ms"),
             journal_bytes: match parsed.boolean("keld.disk.zeros.ahead") {
                 true => parsed.long("keld.journal.bytes"),
                 false => 0,

@@ -302,7 +302,7 @@ impl Cleaner {
         partition: &Arc<Partition>,
         config: &CleanerConfig,
     ) -> Result<Option<(CompactStats, (Offset, Offset))>, CompactError> {
-        let options = self.compact_options(config);
+        let options = self.compact_options(partition, config);
         let begun = Arc::clone(partition);
         let begin = move || begun.with_log(|log| log.start_compaction(&options));
         let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
@@ -367,7 +367,18 @@ impl Cleaner {
         }
     }
 
-    fn compact_options(&self, config: &CleanerConfig) -> CompactOptions {
+    /// The latest time at which every replica of `partition` is known to have been in sync.
+    fn replicated_as_of_ms(&self, partition: &Partition) -> i64 {
+        // Read first, so that the image is at least this current.
+        let as_of_ms = self.node_context.image_as_of_ms();
+        match self.node_context.image_now().partition(partition.id()) {
+            Some(known) if known.replicas.len() == 1 => i64::MAX,
+            Some(known) if known.replicas.iter().all(|id| known.isr.contains(id)) => as_of_ms,
+            Some(_) | None => i64::MIN,
+        }
+    }
+
+    fn compact_options(&self, partition: &Partition, config: &CleanerConfig) -> CompactOptions {
         let threads = u64::try_from(config.threads).unwrap_or(1).max(1);
         let bytes = |value: i64| u64::try_from(value).unwrap_or(0) / threads;
         let rate = config.io_max_bytes_per_second;
@@ -385,6 +396,7 @@ impl Cleaner {
             step_bytes,
             secret: self.node_context.env.random.bytes16(),
             now_ms: self.node_context.env.clock.wall_ms(),
+            replicated_as_of_ms: self.replicated_as_of_ms(partition),
         }
     }
 

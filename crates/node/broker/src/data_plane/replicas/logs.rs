@@ -189,7 +189,8 @@ impl LogDirectories {
             if journal.is_none() {
                 tracing::warn!(
                     dir = %dir.path.display(),
-                    "not using the journal (keld.journal.bytes), which needs Linux 5.8 or later"
+                    "not using the journal (keld.journal.bytes), which needs Linux 5.8 or later, \
+                     a file system that supports syncfs, and a complete replay of the last journal"
                 );
             }
             journal

@@ -339,7 +339,7 @@ pub(super) fn cache_directories(node_context: &NodeContext) -> Vec<PathBuf> {
 pub(super) fn has_space(node_context: &NodeContext, dir: &Path, bytes: u64) -> bool {
     let reserve = u64::try_from(node_context.config().log.disk_free_min_bytes).unwrap_or(0);
     let space = node_context.env.disk.space(dir);
-    space.is_ok_and(|it| it.usable_bytes >= bytes + 2 * reserve.min(it.total_bytes / 20))
+    space.is_ok_and(|it| it.fits(bytes + 2 * reserve.min(it.total_bytes / 20)))
 }
 
 /// Writes a chunk to a cache file, or keeps it in memory if no directory takes it. Blocks.

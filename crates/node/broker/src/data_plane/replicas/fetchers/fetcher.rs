@@ -5,6 +5,8 @@
 //! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
 //! not wait for other partitions. Between requests, only partitions that changed are examined.
 
+mod repair;
+
 use super::bootstrap::{BootstrapReason, Bootstraps};
 use super::request::{self, FetchLimits};
 use super::session::{self, Session, SessionUpdate};
@@ -14,9 +16,7 @@ use crate::common::node_context::NodeContext;
 use futures_util::future::join_all;
 use keld_env::{Address, Monotonic};
 use keld_log::EpochEndOffset;
-use keld_replication::{
-    Allowance, Fetched, FollowerPosition, Partition, PartitionError, Truncated,
-};
+use keld_replication::{Allowance, FollowerPosition, Partition, PartitionError, Truncated};
 use keld_transport::{Peer, PeerError};
 use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use keld_wire::messages::fetch_response::PartitionData;
@@ -155,9 +155,10 @@ struct Task {
     /// The partitions to examine for the next fetch request: those added, changed or removed since
     /// the last one, and those that are out of sync, backing off or waiting for a flush.
     unsettled: BTreeSet<Key>,
-    /// The follower partitions whose logs were found to have lost their newest records, and must be
-    /// truncated.
-    lost_tails: BTreeSet<Key>,
+    /// The partitions whose logs must be truncated, because they cannot be repaired in place.
+    refetches: BTreeSet<Key>,
+    /// The partitions whose log start offset has moved since the last request.
+    moved_starts: Vec<Arc<Partition>>,
     tiered: TieredFollowers,
     interrupted_at: Monotonic,
     /// Whether the leader refused the replica fetcher's last connection attempt.
@@ -191,7 +192,8 @@ pub(super) async fn run(
         session: Session::default(),
         tracked: BTreeMap::new(),
         unsettled: BTreeSet::new(),
-        lost_tails: BTreeSet::new(),
+        refetches: BTreeSet::new(),
+        moved_starts: Vec::new(),
         tiered,
         interrupted_at,
         is_refused: false,
@@ -224,8 +226,11 @@ impl Task {
             return false;
         }
         self.take_moves();
-        if !self.lost_tails.is_empty() {
-            self.truncate_lost_tails().await;
+        if !self.refetches.is_empty() {
+            Box::pin(self.truncate_damaged()).await;
+        }
+        if !self.moved_starts.is_empty() {
+            Box::pin(self.checkpoint_log_starts()).await;
         }
         self.flush().await;
         let now = self.now();
@@ -336,7 +341,6 @@ impl Task {
                     // Discard any earlier backoff.
                     self.tracked.remove(&key_of(&partition));
                     self.tiered.forget(&key_of(&partition));
-                    self.note_lost_tail(&partition);
                     self.track(partition, Duration::ZERO);
                 }
                 PartitionChange::Remove(key) => {
@@ -362,6 +366,9 @@ impl Task {
         self.unsettled.insert(key);
         match partition.follower_position() {
             Ok(Some(position)) if position.leader == self.fetcher.leader => {
+                if position.is_repair && partition.needs_refetch() {
+                    self.refetches.insert(key);
+                }
                 let is_in_sync = self.tracked.get(&key).is_some_and(|held| {
                     held.is_in_sync && held.position.leader_epoch == position.leader_epoch
                 });
@@ -555,6 +562,9 @@ impl Task {
                 ErrorCode::NONE if data.diverging_epoch.epoch >= 0 => {
                     self.truncate(&key, partition, asked, &data).await;
                 }
+                ErrorCode::NONE | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE if asked.is_repair => {
+                    Box::pin(self.repair(&key, partition, asked, data)).await;
+                }
                 ErrorCode::NONE
                     if asked.fetch_offset == asked.log_start
                         && data.high_watermark > asked.fetch_offset.get()
@@ -588,18 +598,16 @@ impl Task {
         asked: &FollowerPosition,
         data: PartitionData,
     ) {
-        let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
-        let fetched = Fetched {
-            records,
-            high_watermark: Offset::new(data.high_watermark),
-            log_start: Offset::new(data.log_start_offset),
-        };
+        let fetched = request::fetched(data);
         match partition.append_fetched(asked, &fetched) {
             Ok(Some(appended)) => {
                 if appended.is_throttled {
                     // In-sync partitions count too, because the limit covers all throttled
                     // replicas.
                     self.shared.throttles.follower.record(appended.bytes, self.now());
+                }
+                if appended.next.log_start > asked.log_start {
+                    self.moved_starts.push(Arc::clone(partition));
                 }
                 self.unsettled.insert(*key);
                 if let Some(tracked) = self.tracked.get_mut(key) {
@@ -611,10 +619,7 @@ impl Task {
                 }
             }
             Ok(None) => self.refresh(key, Duration::ZERO),
-            Err(error) => {
-                self.note_lost_tail(partition);
-                self.refused(key, partition, &error);
-            }
+            Err(error) => self.refused(key, partition, &error),
         }
     }
 
@@ -635,28 +640,14 @@ impl Task {
         self.delay(&key);
     }
 
-    fn note_lost_tail(&mut self, partition: &Partition) {
-        if partition.has_lost_tail() {
-            self.lost_tails.insert(key_of(partition));
-        }
-    }
-
-    /// Truncates the logs that have lost their newest records, so that those are fetched again. A
-    /// replica that can still be elected keeps its log until the controller has removed it.
-    async fn truncate_lost_tails(&mut self) {
-        let local = self.node_context.config().node_id;
-        for key in std::mem::take(&mut self.lost_tails) {
-            let Some(tracked) = self.tracked.get(&key) else { continue };
-            let (partition, asked) = (Arc::clone(&tracked.partition), tracked.position);
-            let image = self.node_context.image();
-            let registration = image.partition(partition.id());
-            if registration.is_none_or(|it| it.isr.contains(&local) || it.elr.contains(&local)) {
-                continue;
-            }
-            let held = Arc::clone(&partition);
-            let work = move || held.truncate_lost_tail(&asked);
-            let cut = self.node_context.env.block("truncate", work).await;
-            self.after_truncation(&key, &partition, cut);
+    /// Makes the moved log start offsets durable before the next request reports them, because the
+    /// leader then acknowledges DeleteRecords. A failure does not stop replication.
+    async fn checkpoint_log_starts(&mut self) {
+        let partitions = std::mem::take(&mut self.moved_starts);
+        let work = move || Partition::checkpoint_log_starts(&partitions);
+        let results = self.node_context.env.block("checkpoint", work).await;
+        if let Some(error) = results.into_iter().flatten().find_map(Result::err) {
+            tracing::warn!(%error, "cannot checkpoint a follower's log start offset");
         }
     }
 

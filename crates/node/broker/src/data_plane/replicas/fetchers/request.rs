@@ -2,7 +2,7 @@
 
 use super::session::{SessionUpdate, by_topic};
 use super::shared::Key;
-use keld_replication::FollowerPosition;
+use keld_replication::{Fetched, FollowerPosition};
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, PartitionIndex, TopicId};
 use keld_types::{LeaderEpoch, TopicPartition};
 use keld_wire::messages::fetch_request::{
@@ -102,6 +102,15 @@ pub(super) fn partitions(
         let partitions = topic.partitions.into_iter();
         partitions.map(move |data| ((id, PartitionIndex::new(data.partition_index)), data))
     })
+}
+
+/// The records and offsets of one partition of a Fetch response.
+pub(super) fn fetched(data: keld_wire::messages::fetch_response::PartitionData) -> Fetched {
+    Fetched {
+        records: data.records.and_then(|records| records.to_bytes()).unwrap_or_default(),
+        high_watermark: Offset::new(data.high_watermark),
+        log_start: Offset::new(data.log_start_offset),
+    }
 }
 
 /// Builds a request for the leader's log start or end offset.

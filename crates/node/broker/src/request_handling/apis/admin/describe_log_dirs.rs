@@ -157,8 +157,8 @@ fn describe_dir(
         Ok(space) => DescribeLogDirsResult {
             log_dir,
             topics,
-            total_bytes: bytes(space.total_bytes),
-            usable_bytes: bytes(space.usable_bytes),
+            total_bytes: if space.is_known() { bytes(space.total_bytes) } else { -1 },
+            usable_bytes: if space.is_known() { bytes(space.usable_bytes) } else { -1 },
             is_cordoned: supports_cordons && dir.is_cordoned(),
             ..DescribeLogDirsResult::default()
         },

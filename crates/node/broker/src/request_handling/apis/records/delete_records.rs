@@ -1,5 +1,5 @@
 //! DeleteRecords: moves a partition's log start offset up, and waits until every live replica has
-//! done so.
+//! done so durably.
 
 use super::RecordsApi;
 use crate::common::error_codes::{error_code, missing_partition_code};
@@ -17,8 +17,8 @@ use std::time::Duration;
 /// The special offset in a DeleteRecords request that means "up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
 
-/// A partition of a DeleteRecords request whose replicas have not all deleted the records yet, and
-/// its position in the response.
+/// A partition of a DeleteRecords request whose leader has moved its log start offset, and its
+/// position in the response.
 struct PendingDeletion {
     topic: usize,
     partition: usize,
@@ -44,9 +44,7 @@ pub(crate) fn handle(
                 Ok((_, deleted)) => (deleted.low_watermark.get(), ErrorCode::NONE),
                 Err(code) => (-1, *code),
             };
-            if let Ok((replica, deleted)) = result
-                && deleted.low_watermark < deleted.offset
-            {
+            if let Ok((replica, deleted)) = result {
                 waiting.push(PendingDeletion {
                     topic: response.topics.len(),
                     partition: topic.partitions.len(),
@@ -70,8 +68,8 @@ pub(crate) fn handle(
     Reply::later(wait(Arc::clone(api), response, waiting, timeout))
 }
 
-/// Waits until the replicas have deleted the records, up to the request's timeout, and completes
-/// the DeleteRecords response.
+/// Makes the new log start offsets durable, waits until the replicas have deleted the records, up
+/// to the request's timeout, and completes the DeleteRecords response.
 async fn wait(
     api: Arc<RecordsApi>,
     mut response: DeleteRecordsResponse,
@@ -80,10 +78,21 @@ async fn wait(
 ) -> DeleteRecordsResponse {
     let clock = &api.node_context.env.clock;
     let mut timer = clock.sleep_until(clock.monotonic() + timeout);
+
+    let replicas: Vec<_> = waiting.iter().map(|pending| Arc::clone(&pending.replica)).collect();
+    let work = move || Partition::checkpoint_log_starts(&replicas);
+    let checkpoints = api.node_context.env.block("checkpoint", work).await;
+    let mut checkpoints = checkpoints.into_iter().flatten();
+
     let mut is_late = false;
     for PendingDeletion { topic, partition, replica, deleted } in waiting {
         let mut all_deleted = replica.all_deleted(deleted);
-        let outcome = if is_late {
+        let checkpoint = checkpoints.next();
+        let outcome = if !matches!(checkpoint, Some(Ok(()))) {
+            checkpoint.and_then(Result::err).map(Err)
+        } else if deleted.low_watermark >= deleted.offset {
+            Some(Ok(deleted.low_watermark))
+        } else if is_late {
             // After the timeout, still report the partitions that have finished.
             futures_util::FutureExt::now_or_never(&mut all_deleted)
         } else {

@@ -17,6 +17,7 @@ fn at(offset: i64) -> FollowerPosition {
         last_fetched_epoch: None,
         log_start: Offset::ZERO,
         awaits_durability: false,
+        is_repair: false,
     }
 }
 

@@ -1,0 +1,122 @@
+//! Repairs corrupt records in place from any other replica, whatever this replica's role.
+//!
+//! A follower's fetcher repairs it only from the leader. This task also serves a damaged leader, a
+//! leader that is corrupt at the same place, and the findings of a scrub. It fetches as a consumer,
+//! because only consumers can read from followers.
+
+use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use bytes::Bytes;
+use keld_controller::controllers_support_reports;
+use keld_env::Address;
+use keld_log::Patch;
+use keld_replication::Partition;
+use keld_transport::Peer;
+use keld_types::{BrokerId, Offset};
+use keld_wire::messages::FetchRequest;
+use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between searches for corrupt replicas, and between attempts to repair one.
+const TICK: Duration = Duration::from_secs(2);
+/// How long a replica that does not respond delays the next one.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The bytes to fetch at a time. A larger batch is still returned whole.
+const FETCH_BYTES: i32 = 256 << 10;
+
+/// Repairs the node's corrupt replicas until it stops.
+pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) {
+    while node_context.sleep_unless_stopped(TICK).await {
+        for partition in partitions.partitions() {
+            while !node_context.is_stopping() && repair_some(&node_context, &partition).await {}
+        }
+    }
+}
+
+/// Whether the replica is damaged and could be elected, although another one is in sync. Older
+/// controllers would let the last two replicas step aside at once.
+fn must_step_aside(node_context: &NodeContext, partition: &Partition) -> bool {
+    if !partition.is_damaged() {
+        return false;
+    }
+    let local = node_context.config().node_id;
+    let image = node_context.image();
+    if !controllers_support_reports(&image) {
+        return false;
+    }
+    image.partition(partition.id()).is_some_and(|known| {
+        let is_electable = known.isr.contains(&local) || known.elr.contains(&local);
+        is_electable && known.isr.iter().any(|id| *id != local)
+    })
+}
+
+/// Returns whether any of the partition's records were repaired.
+async fn repair_some(node_context: &NodeContext, partition: &Arc<Partition>) -> bool {
+    for from in partition.patchable_offsets() {
+        for source in sources(node_context, partition) {
+            let Some(records) = fetch(node_context, source, partition, from).await else {
+                continue;
+            };
+
+            let held = Arc::clone(partition);
+            match node_context.env.block("repair", move || held.patch(from, &records)).await {
+                Some(Ok(Patch::Applied)) => return true,
+                Some(Ok(Patch::Nothing | Patch::Mismatch)) | None => {}
+                Some(Err(error)) => {
+                    let partition = partition.topic_partition();
+                    tracing::error!(%partition, %error, "cannot repair the log");
+                    return false;
+                }
+            }
+        }
+    }
+    false
+}
+
+/// The other brokers that have a replica of `partition` and are not fenced.
+fn sources(node_context: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
+    let image = node_context.image();
+    let local = node_context.config().node_id;
+    let Some(registration) = image.partition(partition.id()) else { return Vec::new() };
+    let is_source = |id: &BrokerId| *id != local && image.broker(*id).is_some_and(|it| !it.fenced);
+    registration.replicas.iter().copied().filter(is_source).collect()
+}
+
+/// Fetches the batches from the offset `from` on from the broker `source`.
+async fn fetch(
+    node_context: &NodeContext,
+    source: BrokerId,
+    partition: &Partition,
+    from: Offset,
+) -> Option<Bytes> {
+    let config = node_context.config();
+    let image = node_context.image();
+    let endpoint = image.broker(source)?.endpoint(config.inter_broker_listener_name.as_str())?;
+    let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+    let client = format!("broker-{}-repair", config.node_id);
+    let peer = Peer::new(&node_context.to_brokers, &client, address);
+
+    let name = partition.topic_partition();
+    let wanted = FetchPartition {
+        partition: name.partition.get(),
+        fetch_offset: from.get(),
+        partition_max_bytes: FETCH_BYTES,
+        ..FetchPartition::default()
+    };
+    let topic = FetchTopic {
+        topic_id: partition.topic_id().uuid(),
+        partitions: vec![wanted],
+        ..FetchTopic::default()
+    };
+    let request =
+        FetchRequest { max_bytes: FETCH_BYTES, topics: vec![topic], ..FetchRequest::default() };
+    let response = peer.call(request, FETCH_TIMEOUT).await.ok()?;
+
+    let data = response.responses.into_iter().next()?.partitions.into_iter().next()?;
+    if !data.error_code.is_none() {
+        let code = data.error_code;
+        tracing::warn!(partition = %name, %source, ?code, "cannot fetch records for a repair");
+    }
+    data.records?.to_bytes()
+}

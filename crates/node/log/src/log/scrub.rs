@@ -1,0 +1,194 @@
+//! Verifies the batches of a running log, to find corruption before a consumer or new replica does.
+//!
+//! A [`SegmentScrub`] reads without the partition lock, so the log confirms each suspicion. A
+//! finding is reported and repaired, but unlike damage that recovery finds, it does not stop
+//! appends or retention: the log's offsets and producer state are still right.
+
+use super::{DamageLocation, DamagedRange, PartitionLog};
+use crate::error::LogError;
+use crate::file_names::SegmentFile;
+use crate::segment_scan::{HeaderScan, SCAN_WINDOW, ScanError};
+use keld_env::{File, OpenMode};
+use keld_record::{BatchHeader, HEADER_LENGTH};
+use keld_types::Offset;
+use std::io;
+use std::sync::Arc;
+
+/// The most findings that a log keeps. A later scrub finds the rest once these are repaired.
+const FINDINGS_MAX: usize = 64;
+
+/// The progress of verifying one segment, up to the size that it had at the start.
+#[derive(Debug)]
+pub struct SegmentScrub {
+    file: Arc<dyn File>,
+    identity: (u64, u64),
+    base: Offset,
+    size: u64,
+    /// The offset after the segment's last batch.
+    end: Offset,
+    position: u64,
+    /// The lowest offset that the batch at `position` may have.
+    next: Offset,
+    /// The position and header of the last intact batch.
+    previous: Option<(u64, BatchHeader)>,
+}
+
+/// The result of [`SegmentScrub::step`].
+#[derive(Debug)]
+pub enum ScrubStep {
+    /// The batches were intact, and more follow.
+    Continue,
+    /// The scrub has reached the end of the segment.
+    Done,
+    /// The next batch looks corrupt. The caller passes the scrub to
+    /// [`PartitionLog::confirm_corruption`].
+    Suspect,
+    /// The disk cannot read the next batch. The caller passes the error to
+    /// [`PartitionLog::note_unreadable`].
+    Unreadable(io::Error),
+}
+
+impl SegmentScrub {
+    /// The offset at which the next segment starts, or the log ended.
+    pub fn end_offset(&self) -> Offset {
+        self.end
+    }
+
+    /// The bytes of the segment that the scrub has passed.
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// Verifies about `bytes` more bytes, and at least one batch. Blocks on I/O.
+    pub fn step(&mut self, bytes: u64) -> ScrubStep {
+        let file = Arc::clone(&self.file);
+        let mut window = vec![0; SCAN_WINDOW];
+        let mut scan = HeaderScan::new(file.as_ref(), self.position, self.size, &mut window);
+        let stop = self.position.saturating_add(bytes.max(1));
+
+        while self.position < self.size {
+            if self.position >= stop {
+                return ScrubStep::Continue;
+            }
+            match self.intact_batch(&mut scan) {
+                Ok(Some(header)) => {
+                    self.previous = Some((self.position, header));
+                    self.position = scan.position();
+                    self.next = header.next_offset();
+                }
+                Ok(None) => return ScrubStep::Suspect,
+                Err(error) => return ScrubStep::Unreadable(error),
+            }
+        }
+        ScrubStep::Done
+    }
+
+    /// Returns the header of the scan's next batch, if its checksum and offsets are right.
+    fn intact_batch(&self, scan: &mut HeaderScan<'_>) -> io::Result<Option<BatchHeader>> {
+        let header = match scan.next() {
+            Ok(Some((_, header))) => header,
+            Ok(None) | Err(ScanError::Batch(_)) => return Ok(None),
+            Err(ScanError::Io(error)) => return Err(error),
+        };
+
+        // The checksum does not cover the base offset, so a gap must agree with what follows.
+        let following = match header.base_offset > self.next {
+            true => header_at(self.file.as_ref(), scan.position(), self.size),
+            false => None,
+        };
+        let limit = following.map_or(self.end, |following| following.base_offset);
+        let is_in_place = header.base_offset >= self.next && header.next_offset() <= limit;
+        Ok((is_in_place && scan.crc_matches(self.position, &header)?).then_some(header))
+    }
+}
+
+impl PartitionLog {
+    /// Starts to verify the first segment that has records and starts at or after `from`. Skips
+    /// segments that are known to be damaged or cannot be opened, which are reported otherwise.
+    pub fn start_scrub(&self, from: Offset) -> Option<SegmentScrub> {
+        if self.is_failed() || !self.damaged.is_empty() {
+            return None;
+        }
+        self.segments.range(from..).find_map(|(&base, segment)| {
+            let later = self.segments.range(base.next()..).next();
+            let end = later.map_or(self.log_end, |(next, _)| *next);
+            let is_known = self.damage_locations.iter().any(|location| location.base == base);
+            if segment.size == 0 || end <= self.local_start || is_known {
+                return None;
+            }
+            Some(SegmentScrub {
+                file: self.open_for_scrub(base)?,
+                identity: self.identity(),
+                base,
+                size: segment.size,
+                end,
+                position: 0,
+                next: base,
+                previous: None,
+            })
+        })
+    }
+
+    /// Checks the batch that `scrub` suspects in the segment's current file, and records it if it
+    /// is corrupt. The scrub then continues with the next intact batch, or ends if the segment has
+    /// changed. Blocks on I/O.
+    pub fn confirm_corruption(&mut self, scrub: &mut SegmentScrub) -> Result<(), LogError> {
+        self.check_segment(scrub.base)?;
+        if !self.is_corrupt_now(scrub) {
+            scrub.position = scrub.size;
+            return Ok(());
+        }
+
+        let (base, start, from) = (scrub.base, scrub.position, scrub.next);
+        let resume = self.find_batch_after(base, start, scrub.file.as_ref(), scrub.size)?;
+        let resume = resume.filter(|(_, offset)| (from.next()..scrub.end).contains(offset));
+        (scrub.position, scrub.next) = resume.unwrap_or((scrub.size, scrub.end));
+
+        let range = DamagedRange { from, to: scrub.next };
+        let location = DamageLocation { base, range, start, end: Some(scrub.position) };
+        let is_new = !self.scrub_findings.iter().any(|it| (it.base, it.start) == (base, start));
+        if is_new && range.to > self.local_start && self.scrub_findings.len() < FINDINGS_MAX {
+            tracing::error!(
+                path = %SegmentFile::Log.path(&self.dir, base).display(), position = start,
+                %from, to = %range.to, "the scrub found corrupt records"
+            );
+            self.scrub_findings.push(location);
+        }
+        Ok(())
+    }
+
+    /// Reports the rest of the segment of `scrub` as lost. The log directory stays online until a
+    /// request needs those bytes.
+    pub fn note_unreadable(&mut self, scrub: &SegmentScrub, error: &io::Error) {
+        let range = DamagedRange { from: scrub.next, to: scrub.end };
+        if !self.lost.iter().any(|lost| lost.range.from == range.from) {
+            self.note_lost_range(scrub.base, range, &format!("cannot be read: {error}"));
+        }
+    }
+
+    /// Whether the segment still has the batches that `scrub` read, and the next one is corrupt.
+    fn is_corrupt_now(&self, scrub: &mut SegmentScrub) -> bool {
+        let is_unchanged = scrub.identity == self.identity()
+            && self.damaged.is_empty()
+            && self.segment_size(scrub.base) >= scrub.size;
+        let Some(file) = self.open_for_scrub(scrub.base).filter(|_| is_unchanged) else {
+            return false;
+        };
+        let is_same_file = scrub.previous.is_none_or(|(position, header)| {
+            header_at(file.as_ref(), position, scrub.size) == Some(header)
+        });
+        scrub.file = file;
+        is_same_file && matches!(scrub.step(1), ScrubStep::Suspect)
+    }
+
+    /// Opens a segment outside the file cache, so that an idle partition keeps no descriptor.
+    fn open_for_scrub(&self, base: Offset) -> Option<Arc<dyn File>> {
+        let path = SegmentFile::Log.path(&self.dir, base);
+        self.shared.disk.open(&path, OpenMode::Read).ok().filter(|_| self.is_compaction_settled())
+    }
+}
+
+fn header_at(file: &dyn File, position: u64, size: u64) -> Option<BatchHeader> {
+    let mut window = [0; HEADER_LENGTH];
+    Some(HeaderScan::new(file, position, size, &mut window).next().ok()??.1)
+}

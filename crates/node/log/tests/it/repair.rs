@@ -1,0 +1,104 @@
+//! Tests of finding corrupt batches, and of repairing them with another replica's bytes.
+
+use crate::support::*;
+use keld_env::sim::{Crash, SimDisk};
+use keld_log::{LogConfig, LogDirectory, PartitionLog, Patch, ScrubStep};
+use keld_types::Offset;
+
+const SEGMENT: &str = "00000000000000000000.log";
+
+/// A checkpointed log of five batches of equal size, and its bytes.
+fn written(leader_epoch: i32) -> (SimDisk, LogDirectory, PartitionLog, Vec<u8>) {
+    let (disk, directory, mut log) = fresh(&LogConfig::default());
+    for sequence in 0..5 {
+        let producer = Some(Producer { id: 7, epoch: 0, sequence });
+        append_bytes(&mut log, &batch(&[b"value"], NOW, producer), leader_epoch, NOW).unwrap();
+    }
+    log.flush(NOW).unwrap();
+    directory.note_offsets(&log);
+    directory.write_checkpoints().unwrap();
+    let bytes = disk.content(&file(SEGMENT)).unwrap();
+    (disk, directory, log, bytes)
+}
+
+fn scrub(log: &mut PartitionLog) {
+    let Some(mut scrub) = log.start_scrub(Offset::ZERO) else { return };
+    loop {
+        match scrub.step(100) {
+            ScrubStep::Continue => {}
+            ScrubStep::Done => return,
+            ScrubStep::Suspect => log.confirm_corruption(&mut scrub).unwrap(),
+            ScrubStep::Unreadable(error) => panic!("{error}"),
+        }
+    }
+}
+
+/// Repairs the log from a replica with `bytes` that supplies one batch at a time.
+fn repair(log: &mut PartitionLog, bytes: &[u8]) {
+    while let Some(from) = log.patchable_offsets().first().copied() {
+        let batch = bytes.chunks(bytes.len() / 5).nth(from.get() as usize).unwrap();
+        assert_eq!(log.patch(from, batch, NOW).unwrap(), Patch::Applied);
+    }
+}
+
+#[test]
+fn every_corrupt_byte_is_found_and_repaired() {
+    let length = written(0).3.len();
+    // No checksum covers the leader epoch.
+    let positions = (0..length).filter(|at| !(12..16).contains(&(at % (length / 5))));
+    for (position, is_restarted) in positions.flat_map(|at| [(at, false), (at, true)]) {
+        let (mut disk, mut _directory, mut log, bytes) = written(0);
+        disk.flip_bits(&file(SEGMENT), position as u64, 0x10).unwrap();
+        if is_restarted {
+            disk = disk.crashed(Crash::Killed);
+            _directory = open_directory(&disk);
+            log = open_log(&_directory, &LogConfig::default()).unwrap();
+        }
+        scrub(&mut log);
+        assert!(log.trouble().is_some(), "byte {position}, restarted: {is_restarted}");
+
+        repair(&mut log, &bytes);
+        assert_eq!(log.trouble(), None);
+        assert_eq!(log.producers()[0].last_sequence, 4);
+        assert_eq!(append(&mut log, &[b"next"]).first_offset, offset(5));
+        assert_eq!(read_values(&mut log).unwrap().len(), 6);
+        let durable = disk.crashed(Crash::PowerLossAll);
+        assert_eq!(durable.content(&file(SEGMENT)).unwrap(), bytes, "byte {position}");
+    }
+}
+
+#[test]
+fn a_range_of_several_batches_takes_only_intact_batches_of_the_same_history() {
+    let (disk, _directory, _log, bytes) = written(0);
+    let size = bytes.len() / 5;
+    for batch in [1, 2, 4] {
+        disk.flip_bits(&file(SEGMENT), (batch * size + 65) as u64, 1).unwrap();
+    }
+    let disk = disk.crashed(Crash::Killed);
+    let corrupt = disk.content(&file(SEGMENT)).unwrap();
+    let directory = open_directory(&disk);
+    let mut log = open_log(&directory, &LogConfig::default()).unwrap();
+
+    assert_eq!(log.patch(offset(1), &corrupt[size..], NOW).unwrap(), Patch::Nothing);
+    assert_eq!(log.patch(offset(1), &written(1).3[size..], NOW).unwrap(), Patch::Mismatch);
+    assert_eq!(disk.content(&file(SEGMENT)).unwrap(), corrupt);
+
+    repair(&mut log, &bytes);
+    assert_eq!(log.damaged(), []);
+    assert_eq!(disk.content(&file(SEGMENT)).unwrap(), bytes);
+}
+
+#[test]
+fn a_scrub_finding_does_not_stop_appends_and_a_truncation_is_no_finding() {
+    let (disk, _directory, mut log, _) = written(0);
+    let mut overtaken = log.start_scrub(Offset::ZERO).unwrap();
+    log.truncate_to(offset(2), NOW).unwrap();
+    assert!(matches!(overtaken.step(1000), ScrubStep::Suspect));
+    log.confirm_corruption(&mut overtaken).unwrap();
+    assert_eq!(log.trouble(), None);
+
+    disk.flip_bits(&file(SEGMENT), 65, 1).unwrap();
+    scrub(&mut log);
+    assert!(log.trouble().unwrap().contains("offset 0 to 1"));
+    assert_eq!(append(&mut log, &[b"next"]).first_offset, offset(2));
+}
