@@ -10,10 +10,12 @@ mod confluent_payload;
 pub mod json;
 pub mod json_schema;
 pub mod protobuf;
+mod schema_guid;
 mod tags;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
+pub use schema_guid::schema_guid;
 pub use tags::{TagChange, Tagged};
 
 use avro::AvroSchema;

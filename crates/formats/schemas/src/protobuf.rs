@@ -15,6 +15,7 @@ mod well_known_types;
 pub mod wire;
 
 pub use compatibility::incompatibilities;
+pub use decode::AbsentFields;
 
 use crate::SchemaError;
 use name_resolution::Names;

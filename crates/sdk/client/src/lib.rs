@@ -87,7 +87,7 @@ pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMeta
 pub use producer::{
     Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
 };
-pub use schemas::{SchemaFault, Schemas};
+pub use schemas::{AbsentFields, SchemaFault, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};
 pub use streams::{StreamsMember, StreamsMemberConfig, SubtopologySpec};
 pub use transactions::{TransactionConfig, TransactionError, TransactionalProducer};

@@ -7,12 +7,15 @@
 //! 0  4-byte id  [Protobuf: message indexes]  value
 //! ```
 
+mod decoding;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use keld_schemas::{Format, Reference, Schema, message_indexes};
+pub use keld_schemas::protobuf::AbsentFields;
+use keld_schemas::{Format, Reference, Schema};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
@@ -54,6 +57,8 @@ pub struct Schemas {
     external: Option<Arc<dyn ExternalRegistry>>,
     /// The ID of each subject's latest version in the external registry.
     external_latest: BTreeMap<String, i64>,
+    /// The IDs of the schemas that record headers have named by their GUID.
+    ids_by_guid: BTreeMap<[u8; 16], i32>,
 }
 
 impl Schemas {
@@ -68,6 +73,7 @@ impl Schemas {
             parsed: BTreeMap::new(),
             external: client.schema_registry().cloned(),
             external_latest: BTreeMap::new(),
+            ids_by_guid: BTreeMap::new(),
         }
     }
 
@@ -204,28 +210,6 @@ impl Schemas {
     /// Returns the error message for an unregistered schema ID.
     pub fn not_known(id: i64) -> String {
         format!("schema {id} is not known")
-    }
-
-    /// Decodes a record value in the Schema Registry wire format. Returns the value as JSON text,
-    /// and the schema that it was written with.
-    pub async fn decode(&mut self, value: &[u8]) -> Result<(String, Arc<Schema>), SchemaFault> {
-        let framed = value.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
-        let reason = "the value does not start with the magic byte 0 and a schema ID";
-        let (id, payload) = framed.ok_or_else(|| SchemaFault::Value(reason.to_owned()))?;
-        let id = i32::from_be_bytes(*id);
-        let refused = |error| SchemaFault::Value(format!("schema {id}: {error}"));
-        let schema = self.schema(id.into()).await?;
-        let text = match &*schema {
-            Schema::Avro(schema) => schema.read(payload).map_err(refused)?.to_text(),
-            Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
-            Schema::Protobuf(schema) => {
-                let reason = "the Protobuf message indexes are invalid";
-                let (indexes, payload) = message_indexes(payload)
-                    .ok_or_else(|| SchemaFault::Value(reason.to_owned()))?;
-                schema.read(&indexes, payload).map_err(refused)?.to_text()
-            }
-        };
-        Ok((text, schema))
     }
 }
 

@@ -1,8 +1,7 @@
 //! Schema contents, shared between versions. Equal contents have one ID per context and are stored
 //! in memory once.
 
-use keld_schemas::Format;
-use md5::{Digest as _, Md5};
+use keld_schemas::{Format, schema_guid};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::fmt;
@@ -41,21 +40,9 @@ pub struct Guid(pub [u8; 16]);
 impl Content {
     /// Computes the MD5-based GUID of the content.
     pub fn guid(&self) -> Guid {
-        let mut bytes = self.text.as_bytes().to_vec();
-        // For a plain Avro schema, the GUID is the hash of the text alone.
-        if self.format != Format::Avro {
-            bytes.push(0);
-            bytes.extend_from_slice(self.format.name().as_bytes());
-        }
-        for reference in &self.references {
-            bytes.push(0);
-            bytes.extend_from_slice(json!(reference).to_string().as_bytes());
-        }
-        for value in [&self.metadata, &self.rule_set].into_iter().flatten() {
-            bytes.push(0);
-            bytes.extend_from_slice(sorted(value).to_string().as_bytes());
-        }
-        Guid(Md5::digest(&bytes).into())
+        let references = self.references.iter().map(|reference| json!(reference));
+        let contract = [self.metadata.as_ref(), self.rule_set.as_ref()];
+        Guid(schema_guid(self.format, &self.text, references, contract))
     }
 
     /// Adds the schema's non-empty fields to the JSON value of a `_schemas` record. `schemaType` is
@@ -97,21 +84,5 @@ impl fmt::Display for Guid {
             write!(f, "{byte:02x}")?;
         }
         Ok(())
-    }
-}
-
-/// Returns `value` with the keys of all objects sorted.
-fn sorted(value: &Value) -> Value {
-    match value {
-        Value::Array(values) => Value::Array(values.iter().map(sorted).collect()),
-        Value::Object(fields) => {
-            let mut names: Vec<&String> = fields.keys().collect();
-            names.sort_unstable();
-            let fields = names
-                .into_iter()
-                .filter_map(|name| fields.get(name).map(|value| (name.clone(), sorted(value))));
-            Value::Object(fields.collect())
-        }
-        other => other.clone(),
     }
 }

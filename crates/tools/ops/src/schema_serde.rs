@@ -1,7 +1,7 @@
 //! Converts between text and values that are prefixed with a schema ID.
 
 use bytes::Bytes;
-use keld_client::{Client, SchemaFault};
+use keld_client::{AbsentFields, Client, ConsumerRecord, SchemaFault};
 use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
@@ -34,19 +34,65 @@ impl From<SchemaFault> for Failure {
 /// A cache of the Schema Registry's schemas in the default context, for encoding and decoding
 /// record values.
 #[derive(Debug)]
-pub struct Schemas(keld_client::Schemas);
+pub struct Schemas {
+    cache: keld_client::Schemas,
+    /// How Protobuf fields are shown that are not on the wire.
+    absent: AbsentFields,
+}
+
+/// The record headers that name the schemas of the key and of the value, if it has them.
+pub(crate) fn schema_headers(record: &ConsumerRecord) -> [Option<Bytes>; 2] {
+    [keld_client::Schemas::KEY_HEADER, keld_client::Schemas::VALUE_HEADER]
+        .map(|name| record.headers.iter().rfind(|header| header.key == name)?.value.clone())
+}
 
 impl Schemas {
     /// Creates a cache that loads Schema Registry schemas on demand. Returns `None` for
     /// `ValueFormat::Raw`, which needs no schemas.
     pub fn new(client: &Client, format: ValueFormat) -> Option<Self> {
-        (format != ValueFormat::Raw).then(|| Self(keld_client::Schemas::new(client)))
+        let absent = AbsentFields::Omitted;
+        (format != ValueFormat::Raw)
+            .then(|| Self { cache: keld_client::Schemas::new(client), absent })
     }
 
-    /// Decodes a record value with its schema, for display. If decoding fails, returns the raw
-    /// value for `ValueFormat::Auto`, and an error message for the other formats.
+    /// Sets whether decoded Protobuf has the fields whose value is zero, false or empty. They take
+    /// no bytes, but a condition must see them.
+    pub fn set_zero_values(&mut self, are_shown: bool) {
+        self.absent = if are_shown { AbsentFields::Defaults } else { AbsentFields::Omitted };
+    }
+
+    /// Decodes a record's key and value for display, each unless its format is `ValueFormat::Raw`.
+    /// If decoding fails, leaves the bytes for `ValueFormat::Auto`, and otherwise puts an error
+    /// message in their place.
+    pub async fn show(
+        &mut self,
+        record: &mut ConsumerRecord,
+        [key_format, value_format]: [ValueFormat; 2],
+    ) -> Result<(), Failure> {
+        let [key_header, value_header] = schema_headers(record);
+        for (data, header, format) in [
+            (&mut record.key, key_header, key_format),
+            (&mut record.value, value_header, value_format),
+        ] {
+            if let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) {
+                *data = self.shown_with(format, data.clone(), header.as_deref()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::show`], for a key or a value that starts with its schema ID.
     pub async fn shown(&mut self, format: ValueFormat, value: Bytes) -> Result<Bytes, Failure> {
-        match self.decode(&value).await {
+        self.shown_with(format, value, None).await
+    }
+
+    async fn shown_with(
+        &mut self,
+        format: ValueFormat,
+        value: Bytes,
+        header: Option<&[u8]>,
+    ) -> Result<Bytes, Failure> {
+        match self.decode(&value, header).await {
             Ok(text) => Ok(text.into()),
             Err(Failure::Failed { .. }) if format == ValueFormat::Auto => Ok(value),
             Err(Failure::Failed { message, .. }) => Ok(format!("(not decoded: {message})").into()),
@@ -64,9 +110,14 @@ impl Schemas {
         keld_client::Schemas::not_known(id)
     }
 
-    /// Decodes a value with the schema that its ID refers to.
-    pub async fn decode(&mut self, value: &[u8]) -> Result<String, Failure> {
-        Ok(self.0.decode(value).await?.0)
+    /// The ID of the schema that a record header names.
+    pub(crate) async fn id_of_header(&mut self, header: &[u8]) -> Result<i32, Failure> {
+        Ok(self.cache.id_of_header(header).await?)
+    }
+
+    /// Decodes a key or a value with the schema that `header` or else its prefix names.
+    pub async fn decode(&mut self, value: &[u8], header: Option<&[u8]>) -> Result<String, Failure> {
+        Ok(self.cache.decode_with(value, header, self.absent).await?.0)
     }
 
     /// Encodes a JSON value with the subject's latest schema.
@@ -76,7 +127,7 @@ impl Schemas {
         subject: &str,
         value: &[u8],
     ) -> Result<Bytes, Failure> {
-        let id = self.0.latest(subject).await?.ok_or_else(|| {
+        let id = self.cache.latest(subject).await?.ok_or_else(|| {
             Failure::failed(format!("{subject} has no schema")).with_hint(format!(
                 "register one: keld schema register {} FILE",
                 shell_quote(subject)
@@ -89,7 +140,7 @@ impl Schemas {
             |error| Failure::failed(format!("`{text}` does not match schema {subject}: {error}"));
         let mut bytes = vec![0];
         bytes.extend_from_slice(&i32::try_from(id).unwrap_or_default().to_be_bytes());
-        match &*self.0.schema(id).await? {
+        match &*self.cache.schema(id).await? {
             Schema::Avro(schema) => bytes.extend(schema.write(&json).map_err(refused)?),
             _ if format == ValueFormat::Avro => {
                 return Err(Failure::failed(format!("the schema of {subject} is not Avro"))

@@ -3,7 +3,7 @@
 //! | | plain form | standard mapping |
 //! |---|---|---|
 //! | field names | as in the `.proto` file | `json_name`, or lower camel case |
-//! | fields that are not on the wire | omitted | default values |
+//! | fields that are not on the wire | see [`AbsentFields`] | default values |
 //! | 64-bit integers | numbers | strings |
 //! | well-known types | ordinary messages | their own forms |
 //!
@@ -11,19 +11,49 @@
 
 use super::name_resolution::{Names, ResolvedType, within};
 use super::wire::{Malformed, Raw, fields};
-use super::{Definition, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
+use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS, json_mapping};
 use crate::SchemaError;
 use crate::json::{DEPTH_MAX, Json, Object};
 use keld_types::base64;
 use prost_reflect::MessageDescriptor;
+
+/// How the plain form shows the fields of a message that are not on the wire.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum AbsentFields {
+    /// They are left out.
+    #[default]
+    Omitted,
+    /// A field without presence has the value that every reader sees: zero, false or empty. An
+    /// unset message, `optional` field or member of a `oneof` is left out.
+    Defaults,
+    /// Like `Defaults`, but an unset field is null, so that it replaces an earlier value.
+    DefaultsAndNulls,
+}
+
+/// The definitions and the option with which a message is decoded.
+#[derive(Clone, Copy)]
+struct Decoder<'a> {
+    names: &'a Names,
+    absent: AbsentFields,
+}
 
 impl ProtobufSchema {
     /// Decodes Protobuf `bytes` to JSON, using the field names of the `.proto` file. `indexes` are
     /// the Confluent message indexes that select the message type. Absent fields are omitted, and
     /// 64-bit integers become JSON numbers.
     pub fn read(&self, indexes: &[usize], bytes: &[u8]) -> Result<Json, SchemaError> {
+        self.read_with(indexes, bytes, AbsentFields::Omitted)
+    }
+
+    /// Like [`Self::read`], but shows the fields that are not on the wire as `absent` says.
+    pub fn read_with(
+        &self,
+        indexes: &[usize],
+        bytes: &[u8],
+        absent: AbsentFields,
+    ) -> Result<Json, SchemaError> {
         let (message, scope) = self.message(indexes)?;
-        let value = read(&self.names, message, &scope, bytes, 0);
+        let value = read(Decoder { names: &self.names, absent }, message, &scope, bytes, 0);
         value.map_err(|error| SchemaError::at(&scope, error))
     }
 
@@ -68,7 +98,7 @@ impl ProtobufSchema {
 }
 
 fn read(
-    names: &Names,
+    decoder: Decoder<'_>,
     message: &Message,
     scope: &str,
     bytes: &[u8],
@@ -77,11 +107,12 @@ fn read(
     if depth > DEPTH_MAX {
         return Err(Malformed);
     }
+    let names = decoder.names;
     let mut members = Object::new();
     for (number, raw) in fields(bytes)? {
         let field = message.all_fields().find(|field| u32::try_from(field.number) == Ok(number));
         let Some(field) = field else { continue };
-        let one = |of: &str, raw: Raw<'_>| one(names, of, scope, raw, depth);
+        let one = |of: &str, raw: Raw<'_>| one(decoder, of, scope, raw, depth);
         match &field.of {
             FieldType::Map(key, value) => {
                 let entry = fields(raw.bytes()?)?;
@@ -120,7 +151,50 @@ fn read(
             }
         }
     }
+    if decoder.absent != AbsentFields::Omitted {
+        add_absent_fields(decoder, message, scope, &mut members)?;
+    }
     Ok(Json::Object(members))
+}
+
+fn add_absent_fields(
+    decoder: Decoder<'_>,
+    message: &Message,
+    scope: &str,
+    members: &mut Object,
+) -> Result<(), Malformed> {
+    for field in &message.fields {
+        if !members.contains_key(&field.name)
+            && let Some(value) = implicit_value(decoder, field, scope)?
+        {
+            members.insert(field.name.clone(), value);
+        }
+    }
+
+    if decoder.absent == AbsentFields::DefaultsAndNulls {
+        for field in message.all_fields() {
+            members.entry(field.name.clone()).or_insert(Json::Null);
+        }
+    }
+    Ok(())
+}
+
+/// The value of a field outside a `oneof` that is not on the wire, or `None` if it is unset.
+fn implicit_value(
+    decoder: Decoder<'_>,
+    field: &Field,
+    scope: &str,
+) -> Result<Option<Json>, Malformed> {
+    let is_scalar = |of: &str| SCALARS.contains(&of) || is_packed(decoder.names, of, scope);
+    Ok(match (&field.of, field.label) {
+        (FieldType::Map(..), _) => Some(Json::Object(Object::new())),
+        (_, Some(Label::Repeated)) => Some(Json::Array(Vec::new())),
+        // Only proto3 has such fields without a label.
+        (FieldType::Plain(of), None) if is_scalar(of) => {
+            Some(one(decoder, of, scope, default_of(decoder.names, of, scope), 0)?)
+        }
+        _ => None,
+    })
 }
 
 /// Returns the default value of the Protobuf type `of` in its wire form: zero, or empty bytes.
@@ -155,7 +229,7 @@ fn unpacked<'a>(of: &str, packed: &'a [u8]) -> Result<Vec<Raw<'a>>, Malformed> {
 }
 
 fn one(
-    names: &Names,
+    decoder: Decoder<'_>,
     of: &str,
     scope: &str,
     raw: Raw<'_>,
@@ -190,13 +264,13 @@ fn one(
         "double" => double(f64::from_le_bytes(eight(raw)?)),
         "string" => Json::String(raw.text()?),
         "bytes" => Json::String(base64::encode(raw.bytes()?)),
-        name => match names.find(name, scope) {
+        name => match decoder.names.find(name, scope) {
             Some((full, ResolvedType::Message(message))) => {
-                read(names, message, &full, raw.bytes()?, depth + 1)?
+                read(decoder, message, &full, raw.bytes()?, depth + 1)?
             }
             Some((full, ResolvedType::Enum)) => {
                 let number = raw.int()?;
-                match names.constant(&full, number) {
+                match decoder.names.constant(&full, number) {
                     Some(name) => Json::from(name),
                     None => Json::from(i64::from(number)),
                 }

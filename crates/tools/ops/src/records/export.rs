@@ -150,10 +150,12 @@ impl Export {
         while text.len() < CHUNK_BYTES
             && let Some(record) = self.fetched.next()
         {
-            let (record, is_decoded) = self.source.renderer.try_decode(record).await;
-            if self.source.in_text.as_ref().is_some_and(|search| !search.finds(&record)) {
+            if let Some(search) = &self.source.in_text
+                && !search.finds(&self.source.renderer.decoded(&record).await)
+            {
                 continue;
             }
+            let (record, is_decoded) = self.source.renderer.try_decode(record).await;
             let cells = Cells::of(&record);
             text.push_str(&self.format.line(&record, &cells, &self.columns));
             let lacks_fields =

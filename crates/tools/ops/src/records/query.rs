@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 
 use super::columns::{Cells, Column};
 use crate::json_record::{self, Binary};
-use crate::schema_serde::{Schemas, ValueFormat};
+use crate::schema_serde::{Schemas, ValueFormat, schema_headers};
 
 /// The maximum number of characters that the record browser shows in one column of a record.
 const CELL_CHARS_MAX: usize = 300;
@@ -116,14 +116,33 @@ impl RecordRenderer {
     /// Decodes a key or value with the schema whose ID it starts with. Returns that ID with the
     /// decoded text or an error, or `None` if the data has no schema ID.
     pub(super) async fn read(&self, data: Option<&Bytes>) -> Option<(i32, Result<String, String>)> {
+        self.read_with(data, None, false).await
+    }
+
+    /// Like [`Self::read`], for data whose schema a record `header` may name. The ID is 0 if that
+    /// header cannot be resolved.
+    pub(super) async fn read_with(
+        &self,
+        data: Option<&Bytes>,
+        header: Option<&[u8]>,
+        has_zero_values: bool,
+    ) -> Option<(i32, Result<String, String>)> {
         let (schemas, data) = (self.schemas.as_ref()?, data?);
-        let id = Schemas::id_of(data)?;
+        let id = match header {
+            None => Schemas::id_of(data)?,
+            Some(header) => match schemas.lock().await.schemas.id_of_header(header).await {
+                Ok(id) => id,
+                Err(failure) => return Some((0, Err(failure.message().to_owned()))),
+            },
+        };
+
         let not_known = Schemas::not_known(id.into());
         let mut known = schemas.lock().await;
         if known.missing.contains(&id) {
             return Some((id, Err(not_known)));
         }
-        let text = known.schemas.decode(data).await;
+        known.schemas.set_zero_values(has_zero_values);
+        let text = known.schemas.decode(data, header).await;
         let text = text.map_err(|failure| failure.message().to_owned());
         if text.as_ref().err() == Some(&not_known) {
             known.missing.insert(id);
@@ -132,16 +151,25 @@ impl RecordRenderer {
     }
 
     /// Returns a copy of `record` whose key and value are decoded with their Schema Registry
-    /// schemas, where possible.
+    /// schemas, where possible, for conditions to test. It includes Protobuf's zero values.
     pub(super) async fn decoded(&self, record: &ConsumerRecord) -> ConsumerRecord {
-        self.try_decode(record.clone()).await.0
+        self.decode(record.clone(), true).await.0
     }
 
     /// Decodes the key and the value, and returns whether every part with a schema ID was decoded.
-    pub(super) async fn try_decode(&self, mut record: ConsumerRecord) -> (ConsumerRecord, bool) {
+    pub(super) async fn try_decode(&self, record: ConsumerRecord) -> (ConsumerRecord, bool) {
+        self.decode(record, false).await
+    }
+
+    async fn decode(
+        &self,
+        mut record: ConsumerRecord,
+        has_zero_values: bool,
+    ) -> (ConsumerRecord, bool) {
         let mut is_decoded = true;
-        for data in [&mut record.key, &mut record.value] {
-            match self.read(data.as_ref()).await {
+        let headers = schema_headers(&record);
+        for (data, header) in [&mut record.key, &mut record.value].into_iter().zip(headers) {
+            match self.read_with(data.as_ref(), header.as_deref(), has_zero_values).await {
                 Some((_, Ok(text))) => *data = Some(text.into()),
                 Some((_, Err(_))) => is_decoded = false,
                 None => {}
@@ -153,8 +181,11 @@ impl RecordRenderer {
     /// The record as JSON.
     pub(super) async fn json(&self, mut record: ConsumerRecord) -> Value {
         let mut notes: Vec<(String, Value)> = Vec::new();
-        for (name, data) in [("key", &mut record.key), ("value", &mut record.value)] {
-            match self.read(data.as_ref()).await {
+        let [key_header, value_header] = schema_headers(&record);
+        for (name, data, header) in
+            [("key", &mut record.key, key_header), ("value", &mut record.value, value_header)]
+        {
+            match self.read_with(data.as_ref(), header.as_deref(), false).await {
                 Some((id, Ok(text))) => {
                     notes.push((format!("{name}_schema"), json!(id)));
                     *data = Some(text.into());

@@ -11,7 +11,7 @@ use super::Consume;
 use keld_kafka_tools::scripts::{apply_share_settings, take_no_more_than};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::Format;
-use keld_ops::schema_serde::Schemas;
+use keld_ops::schema_serde::{Schemas, ValueFormat};
 use keld_ops::shutdown_signal::Stop;
 use keld_terminal::share_consumer_output::ShareOutput;
 use keld_terminal::stdio::Terminal;
@@ -44,8 +44,8 @@ pub(super) async fn run(
         while !sharing.is_over() {
             let mut records = sharing.poll(Duration::from_millis(500)).await?;
             for ShareRecord { record, .. } in &mut records {
-                if let (Some(schemas), Some(value)) = (&mut schemas, &record.value) {
-                    record.value = Some(schemas.shown(verb.value_format(), value.clone()).await?);
+                if let Some(schemas) = &mut schemas {
+                    schemas.show(record, [ValueFormat::Raw, verb.value_format()]).await?;
                 }
             }
             sharing.write(&records, |it| verb.print(format, &it.record)).await;
