@@ -12,6 +12,7 @@ use keld_pipes::{Item, Kind, LevelScale, Options, Pipe, Setting, SettingType};
 use keld_schemas::Schema;
 use keld_types::{Offset, TopicPartition};
 
+use crate::schema_decoding::Decoding;
 use crate::source_writer::SourceWriter;
 use crate::status::StatusReporter;
 use crate::worker_context::WorkerContext;
@@ -103,6 +104,21 @@ pub(crate) trait Sink: Send {
     /// is retried.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>>;
 
+    /// How the sink needs values that have a registered schema.
+    fn decoding(&self) -> Decoding {
+        Decoding::default()
+    }
+
+    /// Compares the destination with what the sink has written. Called about once per second.
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+        Box::pin(std::future::ready(Ok(Review::default())))
+    }
+
+    /// The metadata to commit with the offset that [`Self::settle`] returned for `partition`.
+    fn settled_note(&self, _partition: &TopicPartition) -> String {
+        String::new()
+    }
+
     /// Whether the sink enforces a user-configured timeout on its own requests. If it does not, the
     /// pipe's status reports a stall when a call to the sink takes over a minute.
     fn has_configured_timeout(&self) -> bool {
@@ -145,6 +161,20 @@ pub(crate) struct WriteOutcome {
     pub(crate) deferred: Option<(usize, String)>,
     /// Whether the batch was only buffered. [`Sink::settle`] then reports when it is durable.
     pub(crate) is_buffered: bool,
+    /// If the destination has lost earlier records, the offset from which they must be delivered
+    /// again. The batch was then not written.
+    pub(crate) rewind: Option<Offset>,
+}
+
+/// The result of [`Sink::review`].
+#[derive(Debug, Default)]
+pub(crate) struct Review {
+    /// The partitions whose records the destination has lost, each with the first lost offset.
+    pub(crate) rewinds: Vec<(TopicPartition, Offset)>,
+    /// Why a copy differs from its source. The pipe's status is `failed` while it keeps writing.
+    pub(crate) difference: Option<String>,
+    /// A warning for the pipe's status.
+    pub(crate) warning: Option<String>,
 }
 
 /// A failure of a sink's destination rather than of one record. The sink's write of the whole batch

@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
 use keld_pipes::{Item, LookupTables, Payload, Pipe, RegisteredSchema};
-use keld_record::RecordError;
+use keld_record::{Header, RecordError};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
 use tokio::sync::watch;
 
-use crate::schema_decoding::decode;
+use crate::schema_decoding::{Decoding, decode};
 
 /// The poll timeout for the topics that `enrich` transforms read, and the interval at which the
 /// schema of a `convert` transform is refreshed.
@@ -146,7 +146,9 @@ impl Lookups {
             };
             for record in records {
                 let topic = &record.partition.topic;
-                if let Some(item) = plain(&mut schemas, topic, record.key, record.value).await? {
+                if let Some(item) =
+                    plain(&mut schemas, topic, (record.key, record.value), record.headers).await?
+                {
                     put(&mut self.latest.write().unwrap_or_else(PoisonError::into_inner), &item)?;
                 }
             }
@@ -202,7 +204,9 @@ async fn read(client: &Client, pipe: &Pipe) -> Result<LoadedLookups, String> {
                 for record in batch.records().map_err(damaged)? {
                     let record = record.map_err(damaged)?;
                     let topic = &partition.topic;
-                    if let Some(item) = plain(&mut schemas, topic, record.key, record.value).await?
+                    if let Some(item) =
+                        plain(&mut schemas, topic, (record.key, record.value), record.headers)
+                            .await?
                     {
                         put(&mut latest, &item)?;
                     }
@@ -241,12 +245,13 @@ async fn registered(
 async fn plain(
     schemas: &mut Schemas,
     topic: &TopicName,
-    key: Option<Bytes>,
-    value: Option<Bytes>,
+    (key, value): (Option<Bytes>, Option<Bytes>),
+    headers: Vec<Header>,
 ) -> Result<Option<Item>, String> {
     let value = value.map_or(Payload::Nothing, Payload::Bytes);
-    let mut item = Item { topic: topic.to_string(), key, value, ..Item::default() };
-    match decode(schemas, &mut item).await? {
+    let headers = headers.into_iter().map(|header| (header.key, header.value)).collect();
+    let mut item = Item { topic: topic.to_string(), key, value, headers, ..Item::default() };
+    match decode(schemas, &mut item, Decoding::WITH_DEFAULTS).await? {
         Ok(_) => Ok(Some(item)),
         Err(reason) => {
             tracing::warn!(%topic, reason, "`enrich` skipped a lookup record that it cannot decode");

@@ -1,46 +1,85 @@
-//! Deserializes keys and values in the Schema Registry wire format to JSON.
+//! Deserializes keys and values that have a registered schema to JSON.
 
 use std::sync::Arc;
 
-use keld_client::{SchemaFault, Schemas};
+use keld_client::{AbsentFields, SchemaFault, Schemas};
+use keld_pipes::logical_types::LogicalField;
 use keld_pipes::{Item, Payload};
 use keld_schemas::Schema;
 
-/// Replaces a schema-encoded key and value with JSON, and returns the value's schema. The outer
-/// error is a failed registry request, the inner one an undecodable record.
-pub(crate) async fn decode(
-    schemas: &mut Schemas,
-    item: &mut Item,
-) -> Result<Result<Option<Arc<Schema>>, String>, String> {
-    // A binary key, such as a long or a UUID, may start like one with a schema. It stays as it is.
-    if let Some(key) = &item.key
-        && let Ok(Some((text, _))) = decode_part(schemas, key).await?
-    {
-        item.key = Some(text.into());
-    }
-    let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
-    Ok(decode_part(schemas, value).await?.map(|decoded| {
-        let (text, schema) = decoded?;
-        item.value = Payload::Bytes(text.into());
-        Some(schema)
-    }))
+/// What the reader of a decoded record needs beyond the fields that are on the wire.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Decoding {
+    /// How Protobuf fields are shown that are not on the wire.
+    pub(crate) absent: AbsentFields,
+    /// Whether [`Item::logical_fields`] is filled.
+    pub(crate) has_logical_fields: bool,
+}
+
+impl Decoding {
+    /// For transforms and typed columns, to which a Protobuf zero is a value like any other.
+    pub(crate) const WITH_DEFAULTS: Self =
+        Self { absent: AbsentFields::Defaults, has_logical_fields: false };
 }
 
 /// A key or a value as JSON text, and its schema.
 type Decoded = (String, Arc<Schema>);
 
-/// Decodes a key or a value, if it starts with a schema ID.
+/// Replaces a schema-encoded key and value with JSON, and returns the value's schema. A header that
+/// named a schema is removed. The outer error is a failed registry request, the inner one an
+/// undecodable record.
+pub(crate) async fn decode(
+    schemas: &mut Schemas,
+    item: &mut Item,
+    decoding: Decoding,
+) -> Result<Result<Option<Arc<Schema>>, String>, String> {
+    // A binary key, such as a long or a UUID, may start like one with a schema. It stays as it is.
+    if let Some(key) = &item.key
+        && let Ok(Some(decoded)) =
+            decode_part(schemas, key, item.header(Schemas::KEY_HEADER.as_bytes()), decoding).await?
+    {
+        add_logical_fields(item, &decoded, decoding);
+        item.key = Some(decoded.0.into());
+        item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
+    }
+
+    let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
+    let header = item.header(Schemas::VALUE_HEADER.as_bytes());
+    Ok(decode_part(schemas, value, header, decoding).await?.map(|decoded| {
+        let decoded = decoded?;
+        add_logical_fields(item, &decoded, decoding);
+        item.value = Payload::Bytes(decoded.0.into());
+        item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
+        Some(decoded.1)
+    }))
+}
+
+fn add_logical_fields(item: &mut Item, (text, schema): &Decoded, decoding: Decoding) {
+    if decoding.has_logical_fields
+        && let Schema::Avro(schema) = &**schema
+        && let Ok(value) = serde_json::from_str(text)
+    {
+        // The value's fields come first, because the key may have others of the same name.
+        item.logical_fields.splice(..0, LogicalField::of_avro(schema, &value));
+    }
+}
+
+/// Decodes a key or a value, if its prefix or its `header` names a schema.
 async fn decode_part(
     schemas: &mut Schemas,
     bytes: &[u8],
+    header: Option<&[u8]>,
+    decoding: Decoding,
 ) -> Result<Result<Option<Decoded>, String>, String> {
-    let Some(id) = Schemas::id_of(bytes) else { return Ok(Ok(None)) };
-    match schemas.decode(bytes).await {
+    if header.is_none() && Schemas::id_of(bytes).is_none() {
+        return Ok(Ok(None));
+    }
+    match schemas.decode_with(bytes, header, decoding.absent).await {
         // The decoder has replaced invalid UTF-8.
         Ok((text, schema))
             if matches!(*schema, Schema::Json(_)) && !bytes.ends_with(text.as_bytes()) =>
         {
-            Ok(Err(format!("schema {id} is a JSON Schema, but the value is not UTF-8")))
+            Ok(Err("the schema is a JSON Schema, but the value is not UTF-8".to_owned()))
         }
         Ok(decoded) => Ok(Ok(Some(decoded))),
         Err(SchemaFault::Value(reason)) => Ok(Err(reason)),

@@ -10,6 +10,20 @@ use keld_types::{Offset, TopicPartition};
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
+/// Formats the offset that a destination stores for a partition of the topic `topic_id`.
+///
+/// A sink also commits this text as the metadata of its group offset. A destination that stores a
+/// lower offset than that has lost records. A user's reset of the group clears the metadata.
+pub(crate) fn position_note(topic_id: &str, next: i64) -> String {
+    format!("{topic_id} {next}")
+}
+
+/// The offset in a [`position_note`], or 0 if it is for another topic or is none.
+pub(crate) fn noted_position(note: &str, topic_id: &str) -> i64 {
+    let next = note.split_once(' ').filter(|(id, _)| *id == topic_id);
+    next.and_then(|(_, next)| next.parse().ok()).unwrap_or(0)
+}
+
 /// The offsets that a sink has received and committed.
 #[derive(Debug, Default)]
 pub(crate) struct SinkPositions {

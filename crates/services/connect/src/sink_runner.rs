@@ -10,19 +10,23 @@ use std::time::Duration;
 
 use keld_client::{
     ClientError, Consumer, ConsumerRecord, OffsetAndMetadata, Producer, ProducerConfig,
-    ProducerRecord, RebalanceEvent, Schemas,
+    ProducerRecord, RebalanceEvent, Schemas, SharedLog,
 };
 use keld_env::Monotonic;
-use keld_pipes::{Counts, RestartBackoff};
+use keld_pipes::change_event::SNAPSHOT_CONTINUES;
+use keld_pipes::{Counts, Item, RestartBackoff, Transform};
+use keld_schemas::Schema;
 use keld_transport::timer;
 use keld_types::{Offset, TopicPartition};
 
-use crate::connector_traits::{Batch, Sink, SinkError, WriteOutcome};
+use crate::connector_traits::{Batch, Review, Sink, SinkError, WriteOutcome};
 use crate::dead_letters::DeadLetter;
 use crate::lookup_table_loader::Lookups;
 use crate::output_topics::{RECORD_BYTES_MAX, Topics};
-use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
-use crate::schema_decoding::decode;
+use crate::pipe_context::{
+    GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
+};
+use crate::schema_decoding::{Decoding, decode};
 use crate::sink_positions::{Offsets, SinkPositions};
 use crate::status::Wait;
 
@@ -48,6 +52,8 @@ struct SinkRunner<'a> {
     /// time at which its pause ends.
     deferred: BTreeMap<TopicPartition, Monotonic>,
     positions: SinkPositions,
+    /// Whether the status shows a warning from [`Sink::review`].
+    has_sink_warning: bool,
 }
 
 /// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
@@ -73,6 +79,7 @@ pub(crate) async fn drain(
         schemas,
         deferred: BTreeMap::new(),
         positions: SinkPositions::default(),
+        has_sink_warning: false,
     };
     let ended = tokio::select! {
         biased;
@@ -85,7 +92,7 @@ pub(crate) async fn drain(
         let settled = drain.sink.settle(true);
         if let Ok(Ok(safe)) = timer::until(clock, clock.monotonic() + LEAVE_TIMEOUT, settled).await
         {
-            drain.commit(safe, "").await;
+            drain.commit_settled(safe).await;
         }
     }
     // Leave the group, so that failover need not wait for the session timeout.
@@ -112,6 +119,7 @@ impl SinkRunner<'_> {
             }
             self.settle().await?;
             if clock.monotonic() >= skip_at {
+                self.review().await?;
                 skip_at = clock.monotonic() + POLL;
                 let offsets = self.positions.skippable(self.consumer.next_offsets());
                 if !offsets.is_empty() {
@@ -169,17 +177,83 @@ impl SinkRunner<'_> {
         };
         if !safe.is_empty() {
             self.job.report.is("running", "");
-            self.commit(safe, "").await;
+            self.commit_settled(safe).await;
         }
         Ok(())
     }
 
-    /// Commits the offsets in `safe` to the pipe's consumer group, with `note` from the sink as the
-    /// commit metadata.
-    async fn commit(&mut self, safe: Vec<(TopicPartition, Offset)>, note: &str) {
-        let offset = |offset| OffsetAndMetadata { offset, metadata: note.to_owned() };
-        let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));
-        self.commit_offsets(offsets.collect()).await;
+    /// Reports how the destination differs from what the sink has written, and delivers lost
+    /// records again. Retries until that succeeds or the group rebalances.
+    async fn review(&mut self) -> Result<(), String> {
+        let mut restarts = RestartBackoff::default();
+        let mut has_failed = false;
+        let Review { rewinds, difference, warning } = loop {
+            let wait = self.wait_for_sink();
+            let review = self.sink.review().await;
+            drop(wait);
+            match review {
+                Ok(review) => break review,
+                Err(reason) => {
+                    has_failed = true;
+                    if !self.back_off(reason.into(), &mut restarts).await? {
+                        self.job.report.is("running", "");
+                        return Ok(());
+                    }
+                }
+            }
+        };
+
+        if has_failed {
+            self.job.report.is("running", "");
+        }
+        self.job.report.differs(difference);
+        if self.deferred.is_empty() && (warning.is_some() || self.has_sink_warning) {
+            self.has_sink_warning = warning.is_some();
+            self.job.report.warn(&warning.unwrap_or_default());
+        }
+        for (partition, offset) in rewinds {
+            self.rewind(partition, offset).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a partition again from `offset`, because the destination has lost the later records.
+    /// Fails if the topic no longer has them.
+    async fn rewind(&mut self, partition: TopicPartition, offset: Offset) -> Result<(), String> {
+        let log = SharedLog::new(&self.job.place.client, partition.clone());
+        let start = log.start().await.map_err(|error| error.to_string())?;
+        if start > offset {
+            return Err(format!(
+                "the destination is back at offset {offset} of {partition}, but the topic starts \
+                 at offset {start}: restore a later state of the destination, or accept the gap: \
+                 pause the pipe and run keld group reset {} {} --to earliest --execute",
+                group_id(&self.job.pipe),
+                partition.topic
+            ));
+        }
+
+        tracing::warn!(
+            pipe = self.job.pipe.name,
+            "the destination is back at offset {offset} of {partition}: writing the later records again"
+        );
+        self.consumer.seek(&partition, offset).map_err(|error| error.to_string())?;
+        self.commit(partition, offset, String::new()).await;
+        Ok(())
+    }
+
+    /// Commits an offset to the pipe's consumer group, with a note from the sink as its metadata.
+    async fn commit(&mut self, partition: TopicPartition, offset: Offset, metadata: String) {
+        self.commit_offsets([(partition, OffsetAndMetadata { offset, metadata })].into()).await;
+    }
+
+    /// Commits the offsets that [`Sink::settle`] returned.
+    async fn commit_settled(&mut self, safe: Vec<(TopicPartition, Offset)>) {
+        let with_note = |(partition, offset): (TopicPartition, Offset)| {
+            let metadata = self.sink.settled_note(&partition);
+            (partition, OffsetAndMetadata { offset, metadata })
+        };
+        let offsets = safe.into_iter().map(with_note).collect();
+        self.commit_offsets(offsets).await;
     }
 
     async fn commit_offsets(&mut self, offsets: Offsets) {
@@ -225,16 +299,48 @@ impl SinkRunner<'_> {
         Ok(is_changed)
     }
 
+    /// Decodes and transforms a record. Returns whether it is kept, and its value's schema. The inner
+    /// error has the stage and the reason for the dead-letter record.
+    async fn transform(
+        &mut self,
+        item: &mut Item,
+    ) -> Result<Result<(bool, Option<Arc<Schema>>), (String, String)>, String> {
+        let steps = &self.job.pipe.steps;
+        let wanted = self.sink.decoding();
+        let is_plain = wanted == Decoding::default();
+        let decoding = if is_plain && !steps.is_empty() { Decoding::WITH_DEFAULTS } else { wanted };
+        let keeps_value = decoding != wanted && !steps.iter().any(Transform::changes_value);
+        let original = keeps_value.then(|| item.clone());
+
+        let schema = match decode(&mut self.schemas, item, decoding).await? {
+            Ok(schema) => schema,
+            Err(reason) => return Ok(Err(("schema".to_owned(), reason))),
+        };
+        let is_kept = match self.lookups.carry(item) {
+            Ok(is_kept) => is_kept,
+            Err(failure) => return Ok(Err(failure)),
+        };
+
+        // A filter sees Protobuf's zero values, but does not add them to the sink's output.
+        if let Some(mut original) = original
+            && matches!(schema.as_deref(), Some(Schema::Protobuf(_)))
+            && decode(&mut self.schemas, &mut original, wanted).await?.is_ok()
+        {
+            item.value = original.value;
+        }
+        // A transform may drop the snapshot's last record, so the sink must not wait for it.
+        if !steps.is_empty() {
+            item.headers.retain(|(name, _)| name != SNAPSHOT_CONTINUES);
+        }
+        Ok(Ok((is_kept, schema)))
+    }
+
     /// Transforms a batch of consumed records and writes it to the sink, retrying indefinitely.
     /// Returns false if the consumer group rebalanced meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
-            let transformed = decode(&mut self.schemas, &mut item)
-                .await?
-                .map_err(|reason| ("schema".to_owned(), reason))
-                .and_then(|schema| Ok((self.lookups.carry(&mut item)?, schema)));
-            match transformed {
+            match self.transform(&mut item).await? {
                 Ok((true, schema)) => {
                     batch.items.push(item);
                     batch.schemas.push(schema);
@@ -244,7 +350,7 @@ impl SinkRunner<'_> {
             }
         }
         let mut restarts = RestartBackoff::default();
-        let WriteOutcome { note, refused, deferred, is_buffered } = loop {
+        let WriteOutcome { note, refused, deferred, is_buffered, rewind } = loop {
             self.job.permissions.check_inputs(&self.job.pipe)?;
             let wait = self.wait_for_sink();
             let written = self.sink.write(&batch).await;
@@ -258,6 +364,9 @@ impl SinkRunner<'_> {
                 }
             }
         };
+        if let Some(offset) = rewind {
+            return self.rewind(batch.partition, offset).await.map(|()| true);
+        }
         self.job.report.is("running", "");
         let mut next = batch.next;
         if let Some((index, reason)) = deferred
@@ -285,7 +394,7 @@ impl SinkRunner<'_> {
         }
         let topic = batch.partition.topic.to_string();
         if !is_buffered {
-            self.commit(vec![(batch.partition, next)], &note).await;
+            self.commit(batch.partition, next, note).await;
         }
         self.job.report.count([(topic, counts)].into());
         Ok(true)

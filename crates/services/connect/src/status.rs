@@ -2,6 +2,7 @@
 //!
 //! `running` means making progress. A pipe is reported as `failed` while one of its calls is
 //! stalled, and after a restart until it has written a record or outlasted the earlier failure.
+//! So is a sink whose copy is known to differ from its source, although it keeps writing.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -63,6 +64,8 @@ struct Progress {
     /// unique number.
     waits: BTreeMap<(Monotonic, u64), Stall>,
     waits_started: u64,
+    /// Why the sink's copy differs from its source.
+    difference: Option<Problem>,
 }
 
 #[derive(Clone, Debug)]
@@ -98,7 +101,8 @@ impl Progress {
             reason: format!("no progress for over {} s: waiting for {awaited}", after.as_secs()),
             since_ms: *since_ms,
         });
-        self.last_error.clone().filter(|_| now < self.probation_end).or(stalled)
+        let last_error = self.last_error.clone().filter(|_| now < self.probation_end);
+        last_error.or(stalled).or_else(|| self.difference.clone())
     }
 
     /// Records that the pipe failed after running for `ran`, and will restart at the time
@@ -193,6 +197,16 @@ impl StatusReporter {
     /// Stops reporting the error of the previous attempt.
     fn recovered(&self) {
         if self.progress().last_error.take().is_some() {
+            self.news.notify_one();
+        }
+    }
+
+    /// Sets or clears the reason why the sink's copy differs from its source.
+    pub(crate) fn differs(&self, reason: Option<String>) {
+        let mut progress = self.progress();
+        if progress.difference.as_ref().map(|it| &it.reason) != reason.as_ref() {
+            let since_ms = self.clock.wall_ms();
+            progress.difference = reason.map(|reason| Problem { reason, since_ms });
             self.news.notify_one();
         }
     }

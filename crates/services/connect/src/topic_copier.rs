@@ -20,7 +20,7 @@ use crate::lookup_table_loader::Lookups;
 use crate::output_topics::Topics;
 use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item};
 use crate::pipe_transactions::{Consumed, PipeTransactions};
-use crate::schema_decoding::decode;
+use crate::schema_decoding::{Decoding, decode};
 
 pub(crate) const KIND: Kind = Kind {
     name: "topic",
@@ -169,14 +169,20 @@ impl TopicCopier<'_> {
         let mut topic = self.to.to_owned();
         if !steps.is_empty() {
             // Binary data may only look as if it had a schema. A step that needs JSON reports it.
-            decode(&mut self.schemas, &mut item).await?.ok();
+            let headers = item.headers.clone();
+            decode(&mut self.schemas, &mut item, Decoding::WITH_DEFAULTS).await?.ok();
+            item.headers = headers;
             let carried = self.lookups.carry(&mut item);
             // A key or value that no transform changes keeps its bytes, and so its schema.
             if !steps.iter().any(Transform::changes_key) {
                 item.key = key;
+            } else {
+                item.headers.retain(|(name, _)| name != Schemas::KEY_HEADER);
             }
             if !steps.iter().any(Transform::changes_value) {
                 item.value = value.map_or(Payload::Nothing, Payload::Bytes);
+            } else {
+                item.headers.retain(|(name, _)| name != Schemas::VALUE_HEADER);
             }
             match carried {
                 Ok(true) => {}

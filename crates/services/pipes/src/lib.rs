@@ -10,6 +10,7 @@
 
 mod backoff;
 pub mod big_integer;
+pub mod change_event;
 mod csv_cell_types;
 mod did_you_mean;
 mod error;
@@ -20,6 +21,7 @@ pub mod line_framing;
 mod log_level;
 mod log_line_parser;
 mod log_normalization;
+pub mod logical_types;
 mod lookup_tables;
 mod memory_budget;
 pub mod otlp;

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::change_event::{ChangeEvent, ChangeKind, is_unchanged, unwrap_payload};
 use crate::error::LookupTablesFull;
+use crate::logical_types::{connect_decimal, decode_connect};
 use crate::pipe_record::lossless_text;
-use crate::postgres::UNCHANGED;
 use crate::schema_serializer::RegisteredSchema;
 
 /// The estimated memory overhead per record in bytes.
@@ -84,29 +85,34 @@ fn name(key: &Value) -> String {
 fn name_of(key: &[u8]) -> String {
     let is_json = key.first().is_some_and(|first| b"{\"".contains(first));
     let read = is_json.then(|| serde_json::from_slice(key).ok()).flatten();
-    read.map_or_else(|| lossless_text(key).into_owned(), |key: Value| name(&key))
+    let Some(parsed) = read else { return lossless_text(key).into_owned() };
+
+    let (schema, mut payload) = unwrap_payload(parsed);
+    decode_connect(&schema.unwrap_or_default(), &mut payload, decimal_number);
+    name(&payload)
+}
+
+fn decimal_number(schema: &Value, value: &Value) -> Option<Value> {
+    connect_decimal(schema, value)?.parse().ok()
 }
 
 /// Returns the JSON to store in a lookup table for a record value: the row if the value is a
 /// Debezium change event, or else the value itself. Returns `None` for a delete event.
 fn content(value: &[u8], old: Option<&str>) -> Option<Value> {
     let read = serde_json::from_slice(value);
-    match read.unwrap_or_else(|_| lossless_text(value).into_owned().into()) {
-        Value::Null => None,
-        Value::Object(mut members)
-            if members.contains_key("op") && members.contains_key("after") =>
-        {
-            let mut row = members.shift_remove("after").filter(|row| !row.is_null())?;
-            let cells = row.as_object_mut().into_iter().flat_map(|row| row.iter_mut());
-            let mut unchanged = cells.filter(|(_, cell)| **cell == UNCHANGED).peekable();
-            if unchanged.peek().is_some() {
-                let mut old: Value = serde_json::from_str(old.unwrap_or("{}")).unwrap_or_default();
-                unchanged.for_each(|(name, cell)| *cell = old[name.as_str()].take());
-            }
-            Some(row)
-        }
-        other => Some(other),
+    let value = read.unwrap_or_else(|_| lossless_text(value).into_owned().into());
+    let ChangeEvent { kind, mut row, row_schema, .. } = ChangeEvent::new(value);
+
+    let cells = row.as_object_mut().filter(|_| kind != ChangeKind::Plain);
+    let cells = cells.into_iter().flat_map(|row| row.iter_mut());
+    let mut unchanged = cells.filter(|(_, cell)| is_unchanged(cell)).peekable();
+    if unchanged.peek().is_some() {
+        let old: Value = serde_json::from_str(old.unwrap_or("{}")).unwrap_or_default();
+        unchanged.for_each(|(name, cell)| cell.clone_from(&old[name.as_str()]));
     }
+
+    decode_connect(&row_schema.unwrap_or_default(), &mut row, decimal_number);
+    Some(row).filter(|row| !row.is_null())
 }
 
 #[cfg(test)]
@@ -114,6 +120,25 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::change_event::UNCHANGED;
+
+    #[test]
+    fn the_wrapper_of_kafka_connect_is_removed_from_keys_and_values() {
+        let price = json!({
+            "field": "price",
+            "name": "org.apache.kafka.connect.data.Decimal",
+            "parameters": { "scale": "2" },
+        });
+        let key = json!({ "schema": { "type": "struct" }, "payload": { "id": 5 } }).to_string();
+        let value = json!({
+            "schema": { "type": "struct", "fields": [{ "field": "after", "fields": [price] }] },
+            "payload": { "op": "c", "after": { "price": "B88=" } },
+        });
+
+        let mut latest = LookupTables::new(["a"].into_iter(), 1000);
+        latest.put("a", Some(key.as_bytes()), Some(value.to_string().as_bytes())).expect("room");
+        assert_eq!(latest.get("a", &json!(5)), Some(json!({ "price": 19.99 })));
+    }
 
     #[test]
     fn keys_are_normalized_and_the_last_record_wins() {

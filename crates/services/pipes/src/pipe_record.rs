@@ -8,6 +8,7 @@ use serde_json::Value;
 use keld_filter::{Condition, Content, RecordView};
 
 use crate::error::RecordError;
+use crate::logical_types::LogicalField;
 
 /// A record in a pipe, with its log level and event class.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -36,6 +37,8 @@ pub struct Item {
     pub untyped: Option<DecimalMark>,
     /// Why the source could not parse the record. It then goes to the dead-letter topic.
     pub parse_error: Option<String>,
+    /// The fields of an Avro key and value with their logical types, if the sink needs them.
+    pub logical_fields: Vec<LogicalField>,
 }
 
 /// The character between the whole and the fractional part of the numbers in CSV cells.
@@ -107,7 +110,7 @@ impl Item {
     }
 
     /// The value of the last header with this name.
-    pub(crate) fn header(&self, name: &[u8]) -> Option<&[u8]> {
+    pub fn header(&self, name: &[u8]) -> Option<&[u8]> {
         self.headers.iter().rev().find(|(known, _)| **known == *name)?.1.as_deref()
     }
 

@@ -12,8 +12,10 @@
 //! text. Times are microseconds since 2000.
 
 mod date_conversion;
+mod exact_values;
 mod oversized_rows;
 mod quoting;
+mod table_shape;
 mod types;
 
 use std::collections::BTreeMap;
@@ -24,14 +26,13 @@ use serde_json::Value;
 
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
+pub use self::table_shape::{ColumnShape, Migration, TableShape};
 pub use self::types::Type;
+use crate::change_event::{SNAPSHOT_EMPTY, UNCHANGED};
 use crate::pipe_record::{Item, Payload};
 
 /// Microseconds from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 pub const EPOCH_US: i64 = 946_684_800_000_000;
-
-/// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
-pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 
 /// The name of the Debezium header that carries a row's new key. A change of a row's key is emitted
 /// as a delete event and an insert event. The delete event has this header, and the insert event
@@ -319,6 +320,12 @@ impl PgOutputDecoder {
     pub fn row(&self, table: &Table, row: Vec<Option<String>>, now_ms: i64) -> Item {
         let row: Vec<Cell> = row.into_iter().map(Ok).collect();
         Change { of: self, table, is_snapshot: true, now_ms }.item("r", None, Some(&row))
+    }
+
+    /// The record (`"op":"t"`) that stands for a repeated snapshot without rows.
+    pub fn empty_snapshot(&self, table: &Table, now_ms: i64) -> Item {
+        let item = Change { of: self, table, is_snapshot: true, now_ms }.item("t", None, None);
+        Item { headers: vec![(SNAPSHOT_EMPTY.into(), Some("true".into()))], ..item }
     }
 }
 

@@ -7,14 +7,18 @@
 mod envelope;
 mod key_change;
 pub mod new_table;
+mod stale_rows;
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use self::envelope::{Fields, Operation, is_unchanged};
+use self::envelope::{Fields, Operation};
 pub use self::key_change::CREATE_MOVED_ROWS;
 use self::key_change::KeyChange;
+pub use self::stale_rows::{CREATE_STALE_ROWS, Referrer};
+use crate::change_event::{ChangeKind, SnapshotMark, is_unchanged};
+use crate::logical_types::LogicalField;
 use crate::pipe_record::{Item, Payload};
 use crate::postgres::{Type, identifier, literal, quoted};
 
@@ -35,6 +39,13 @@ pub struct TargetTable {
     /// A string that identifies this pipe and input topic among all pipes that write to the same
     /// database.
     pub owner: String,
+    /// The foreign keys that a delete must wait for. If there are any, a deleted row is only marked
+    /// in `keld_stale_rows` until no row refers to it.
+    pub referrers: Vec<Referrer>,
+    /// Whether `keld_stale_rows` may have marks for this table, which an upsert removes.
+    pub has_marks: bool,
+    /// The ID of the newest repeated snapshot of the source table, or 0. It replaces earlier records.
+    pub snapshot: i64,
 }
 
 /// A column of a [`TargetTable`].
@@ -49,6 +60,9 @@ pub struct TargetColumn {
     pub sql_type: String,
     /// Whether `INSERT` and `UPDATE` statements may set the column.
     pub writable: Writable,
+    /// The column's own type, if the source column has another. A value that this type would round
+    /// then stops the sink.
+    pub checked_type: Option<Type>,
 }
 
 /// Whether `INSERT` and `UPDATE` statements may set a PostgreSQL column.
@@ -85,12 +99,41 @@ struct NetChange {
 /// The combined change of each row in a batch, keyed by the JSON text of its primary key.
 type Changes = BTreeMap<String, NetChange>;
 
+impl TargetColumn {
+    /// Converts a value of `item` for this column to JSON that PostgreSQL accepts. Debezium and
+    /// Avro encode times as numbers, and decimals and bytes as strings.
+    fn cell(&self, item: &Item, value: Value) -> Value {
+        let logical = LogicalField::type_of(&item.logical_fields, &self.name, &value);
+        let converted = logical.and_then(|logical| self.of.convert_logical(logical, &value));
+        let value = converted.or_else(|| self.of.convert_protobuf_time(&value)).unwrap_or(value);
+        self.of.cell(&value).unwrap_or(value)
+    }
+}
+
+/// The sorted names of the key columns of a change event, or `None` for any other record. The list
+/// is empty if the source table has no key.
+pub fn source_key(item: &Item) -> Option<Vec<String>> {
+    let kind = envelope::event(item).ok()?.kind;
+    if !matches!(kind, ChangeKind::Insert | ChangeKind::Update | ChangeKind::Delete) {
+        return None;
+    }
+    let key = item.key.as_deref().and_then(envelope::key).unwrap_or_default();
+    let mut names: Vec<String> =
+        key.as_object().into_iter().flat_map(|it| it.keys()).cloned().collect();
+    names.sort_unstable();
+    Some(names)
+}
+
 impl TargetTable {
     /// The SQL statements that apply `items` to the table.
     pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, UpsertError> {
         let (mut statements, mut changes) = (Vec::new(), Changes::new());
         for (index, item) in items.iter().enumerate() {
             let invalid = |reason: String| UpsertError::Item(index, reason);
+            let mark = SnapshotMark::of(&item.headers);
+            if mark.is_empty || mark.is_replaced_by(self.snapshot, item.timestamp_ms) {
+                continue;
+            }
             let operation = envelope::operation(item).map_err(invalid)?;
             let must_exist = matches!(operation, Operation::Delete(_));
             if let Some(statement) = self.delete_old_row(item, must_exist) {
@@ -113,8 +156,7 @@ impl TargetTable {
                 Operation::Delete(before) => (before, true),
                 Operation::Truncate if self.applies_truncate => {
                     changes.clear();
-                    // `TRUNCATE` itself would fail on a table that a foreign key refers to.
-                    statements.push(format!("DELETE FROM {}", quoted(&self.name)));
+                    statements.push(self.delete_all());
                     continue;
                 }
                 Operation::Truncate => {
@@ -123,7 +165,7 @@ impl TargetTable {
                     return Err(invalid(reason.to_owned()));
                 }
             };
-            let key = self.key(item.key.as_deref(), &fields, is_delete).map_err(invalid)?;
+            let key = self.key(item, item.key.as_deref(), &fields, is_delete).map_err(invalid)?;
             let key_change = self.key_change(item, &key);
             if key_change.is_some() {
                 self.flush(std::mem::take(&mut changes), &mut statements);
@@ -132,7 +174,7 @@ impl TargetTable {
                 Some(KeyChange::Prepare(statement)) => statements.push(statement),
                 Some(KeyChange::Unpark(id)) => {
                     let mut row = key;
-                    let unchanged = self.merge(&mut row, fields)?;
+                    let unchanged = self.merge(item, &mut row, fields)?;
                     self.unpark(&id, row, &unchanged, &mut statements);
                     continue;
                 }
@@ -146,7 +188,7 @@ impl TargetTable {
             let change = changes.entry(id).or_default();
             if is_delete {
                 *change = NetChange { is_deleted: true, ..NetChange::default() };
-            } else if !self.merge(change.row.get_or_insert(key), fields)?.is_empty() {
+            } else if !self.merge(item, change.row.get_or_insert(key), fields)?.is_empty() {
                 change.is_partial = true;
             }
         }
@@ -163,7 +205,7 @@ impl TargetTable {
         }
         let (mut old, mut row) = (envelope::old_row(item)?, Fields::new());
         old.retain(|name, _| self.column(name).is_some());
-        self.merge(&mut row, old).ok()?;
+        self.merge(item, &mut row, old).ok()?;
         let names = Some(self.writable_names(&row)).filter(|names| !names.is_empty())?;
         // Some types, such as `json`, have no equality operator.
         let equal = |name: &String| {
@@ -187,9 +229,17 @@ impl TargetTable {
     }
 
     /// Copies `fields` into `row`. Returns the columns that have an unchanged TOAST value instead.
-    fn merge(&self, row: &mut Fields, fields: Fields) -> Result<Vec<&TargetColumn>, UpsertError> {
+    fn merge(
+        &self,
+        item: &Item,
+        row: &mut Fields,
+        fields: Fields,
+    ) -> Result<Vec<&TargetColumn>, UpsertError> {
         let mut unchanged = Vec::new();
         for (name, value) in fields {
+            if value.is_null() && self.column(&name).is_none() {
+                continue;
+            }
             let column = self.column(&name).ok_or_else(|| {
                 UpsertError::Table(format!(
                     "table {} has no column {name}: add it, or drop the field with the transform \
@@ -199,9 +249,18 @@ impl TargetTable {
             })?;
             if is_unchanged(&value) {
                 unchanged.push(column);
-            } else {
-                row.insert(name, column.of.cell(&value).unwrap_or(value));
+                continue;
             }
+
+            let cell = column.cell(item, value);
+            if column.checked_type.is_some_and(|of| of.rounds(&cell)) {
+                return Err(UpsertError::Table(format!(
+                    "column {name} of table {} is {}, which would round a value of the source: \
+                     give it the type of the source column",
+                    self.name, column.sql_type
+                )));
+            }
+            row.insert(name, cell);
         }
         Ok(unchanged)
     }
@@ -224,7 +283,13 @@ impl TargetTable {
 
     /// Returns the primary key values for a change, taken from `row` or from the Kafka record
     /// `key`. For a delete, the record key takes precedence.
-    fn key(&self, key: Option<&[u8]>, row: &Fields, is_delete: bool) -> Result<Fields, String> {
+    fn key(
+        &self,
+        item: &Item,
+        key: Option<&[u8]>,
+        row: &Fields,
+        is_delete: bool,
+    ) -> Result<Fields, String> {
         let key = key.and_then(envelope::key);
         let column = |name: &String| {
             let alone = key.as_ref().filter(|key| self.keys.len() == 1 && !key.is_object());
@@ -236,15 +301,10 @@ impl TargetTable {
                     self.name
                 )
             })?;
-            Ok((name.clone(), self.cell(name, found.clone())))
+            let cell = self.column(name).map(|column| column.cell(item, found.clone()));
+            Ok((name.clone(), cell.unwrap_or_else(|| found.clone())))
         };
         self.keys.iter().map(column).collect()
-    }
-
-    /// Converts the value of column `name` from Debezium's encoding to JSON that PostgreSQL
-    /// accepts. Debezium encodes dates as numbers, and JSON and bytes as strings.
-    fn cell(&self, name: &str, value: Value) -> Value {
-        self.column(name).and_then(|column| column.of.cell(&value)).unwrap_or(value)
     }
 
     /// Returns an SQL expression for a `FROM` clause that expands the JSON objects `rows` into rows
@@ -282,9 +342,12 @@ impl TargetTable {
         if !gone.is_empty() {
             let (table, gone, is_same) =
                 (quoted(&self.name), self.rows(&self.keys, gone), self.same_key("gone"));
-            statements
-                .push(format!("DELETE FROM {table} AS t USING {gone} AS gone WHERE {is_same}"));
+            statements.push(match self.referrers.is_empty() {
+                true => format!("DELETE FROM {table} AS t USING {gone} AS gone WHERE {is_same}"),
+                false => self.mark_and_sweep(&format!(", {gone} AS gone WHERE {is_same}")),
+            });
         }
+        let unmark = self.unmark(changes.values().filter_map(|change| change.row.as_ref()));
         // Group rows by their set of columns, so that absent columns are left unchanged.
         let mut groups: BTreeMap<(Vec<String>, bool), Vec<Value>> = BTreeMap::new();
         for NetChange { row, is_partial, .. } in changes.into_values() {
@@ -305,6 +368,7 @@ impl TargetTable {
             statements.append(&mut complete);
         }
         statements.append(&mut partial);
+        statements.extend(unmark);
     }
 
     fn upsert(

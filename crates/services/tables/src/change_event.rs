@@ -1,24 +1,13 @@
-//! Reads the row change in a record: a plain JSON object, a tombstone or Debezium's envelope, with or
-//! without Kafka Connect's `schema` and `payload` wrapper.
+//! Turns the row change in a record into the fields of a table's row.
 
 use std::sync::Arc;
 
+use keld_pipes::change_event::{ChangeEvent, ChangeKind, is_unchanged, unwrap_payload};
 use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
 use crate::error::RecordError;
 use crate::type_hints::TypeHint;
-
-/// The placeholder for an unchanged TOAST value, which PostgreSQL does not send.
-pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
-
-/// The forms that the TOAST placeholder [`UNCHANGED`] takes in a `bytea`, a `uuid[]` and an
-/// `hstore` column.
-const UNCHANGED_FORMS: [&str; 3] = [
-    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
-    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
-    r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
-];
 
 /// The top-level fields of a row, with their declared types.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +27,7 @@ pub(crate) enum Operation {
 
 /// A record value parsed as a row change: a plain JSON object or a Debezium change event.
 #[derive(Debug)]
-pub(crate) struct ChangeEvent {
+pub(crate) struct RowChange {
     pub(crate) operation: Operation,
     /// The new row, without its unchanged fields.
     pub(crate) fields: Fields,
@@ -66,41 +55,38 @@ impl Fields {
     }
 }
 
-impl ChangeEvent {
+impl RowChange {
     /// Parses a record's value. `hint` comes from the value's registered schema.
     pub(crate) fn parse(
         value: Option<&[u8]>,
         mut hint: Option<Arc<TypeHint>>,
     ) -> Result<Self, RecordError> {
         let not_an_object = RecordError::NotAChange("the value is not a JSON object");
-        let Ok(mut value) = value.map_or(Ok(Value::Null), serde_json::from_slice) else {
+        let Ok(value) = value.map_or(Ok(Value::Null), serde_json::from_slice) else {
             return Err(not_an_object);
         };
-        if is_wrapped(&value) {
-            hint = Some(Arc::new(TypeHint::of_connect(&value["schema"])));
-            value = value["payload"].take();
-        }
-        let is_envelope = value["op"].is_string()
-            && (value.get("after").is_some()
-                || value.get("before").is_some()
-                || value["source"]["connector"].is_string());
-        let lsn = value["source"]["lsn"].as_i64().filter(|_| is_envelope);
-        let operation = match value["op"].as_str().filter(|_| is_envelope) {
-            None if value.is_null() => Operation::Delete,
-            None | Some("u") => Operation::Upsert,
-            Some("c" | "r") => Operation::Insert,
-            Some("d") => Operation::Delete,
-            Some("t") => Operation::Truncate,
-            Some(_) => return Err(RecordError::NotAChange("`op` is not r, c, u, d or t")),
+        let ChangeEvent { kind, row, lsn, row_schema, .. } = ChangeEvent::new(value);
+        let is_envelope = kind != ChangeKind::Plain;
+        let operation = match kind {
+            ChangeKind::Plain if row.is_null() => Operation::Delete,
+            ChangeKind::Plain | ChangeKind::Update => Operation::Upsert,
+            ChangeKind::Insert => Operation::Insert,
+            ChangeKind::Delete => Operation::Delete,
+            ChangeKind::Truncate => Operation::Truncate,
+            ChangeKind::Unknown => {
+                return Err(RecordError::NotAChange("`op` is not r, c, u, d or t"));
+            }
         };
         if matches!(operation, Operation::Delete | Operation::Truncate) {
             return Ok(Self { operation, fields: Fields::default(), unchanged: Vec::new(), lsn });
         }
-        if is_envelope {
+
+        if let Some(schema) = row_schema {
+            hint = Some(Arc::new(TypeHint::of_connect(&schema)));
+        } else if is_envelope {
             hint = hint.and_then(|hint| hint.field("after").cloned());
-            value = value["after"].take();
         }
-        let Value::Object(mut values) = value else {
+        let Value::Object(mut values) = row else {
             let no_row = RecordError::NotAChange("the event has no row in `after`");
             return Err(if is_envelope { no_row } else { not_an_object });
         };
@@ -114,34 +100,12 @@ impl ChangeEvent {
     }
 }
 
-/// Whether a value has the wrapper that `JsonConverter` adds with `schemas.enable=true`.
-fn is_wrapped(value: &Value) -> bool {
-    value.as_object().is_some_and(|it| it.len() == 2 && it.contains_key("payload"))
-        && (value["schema"]["type"].is_string() || value.get("schema") == Some(&Value::Null))
-}
-
-fn is_unchanged(value: &Value) -> bool {
-    let [bytes, uuid, hstore] = UNCHANGED_FORMS;
-    match value {
-        Value::String(text) => [UNCHANGED, bytes, hstore].contains(&&**text),
-        Value::Array(items) => match &items[..] {
-            [only] => *only == UNCHANGED || *only == bytes || *only == uuid,
-            // An array of integers has the placeholder's bytes.
-            _ => items.iter().map(Value::as_u64).eq(UNCHANGED.bytes().map(|it| Some(it.into()))),
-        },
-        Value::Object(entries) => entries.len() == 1 && entries.contains_key(UNCHANGED),
-        _ => false,
-    }
-}
-
 /// Converts a record key to a canonical text that identifies its row. For a JSON object, it ignores
 /// spacing, field order and Kafka Connect's `schema` and `payload` wrapper.
 pub(crate) fn canonical_key(bytes: &[u8]) -> String {
     match serde_json::from_slice(bytes) {
-        Ok(mut key @ Value::Object(_)) => {
-            if is_wrapped(&key) {
-                key = key["payload"].take();
-            }
+        Ok(key @ Value::Object(_)) => {
+            let (_, mut key) = unwrap_payload(key);
             key.sort_all_objects();
             key.as_str().map_or_else(|| key.to_string(), str::to_owned)
         }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use keld_pipes::change_event::UNCHANGED;
 use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
-use crate::change_event::UNCHANGED;
 use crate::column_mapping::{self, HEADERS, KEY, LSN, Layout, OFFSET, OTHER, TIME};
 use crate::data_file::{Content, EncodedFile, OffsetRange, Partition};
 use crate::datum::{Datum, has_nanoseconds};

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::lossless_text;
 use serde_json::Value;
 
-use crate::change_event::{ChangeEvent, Fields, Operation, canonical_key};
+use crate::change_event::{Fields, Operation, RowChange, canonical_key};
 use crate::error::RecordError;
 use crate::type_hints::TypeHint;
 
@@ -60,6 +61,7 @@ pub(crate) struct Change {
     /// The row's old and new key, if this record is one half of a primary key change. Such a change
     /// arrives as a delete event and an insert event.
     pub(crate) key_change: Option<(String, String)>,
+    pub(crate) snapshot: SnapshotMark,
 }
 
 /// The timestamp and LSN of a change event, which order it relative to the events of other Kafka
@@ -111,8 +113,8 @@ impl Row {
     /// Parses a Kafka record as a row change for a table in upsert mode. Returns the change and the
     /// fields of the new row.
     pub(crate) fn of_change(mut record: Record) -> Result<(Self, Fields), RecordError> {
-        let ChangeEvent { operation, fields, unchanged, lsn } =
-            ChangeEvent::parse(record.value.as_deref(), record.hint.clone())?;
+        let RowChange { operation, fields, unchanged, lsn } =
+            RowChange::parse(record.value.as_deref(), record.hint.clone())?;
         let key = record.key.as_deref().map(canonical_key);
         if key.is_none() && matches!(operation, Operation::Upsert | Operation::Delete) {
             return Err(RecordError::NotAChange(
@@ -131,13 +133,19 @@ impl Row {
             Operation::Insert | Operation::Upsert => other("__debezium.oldkey").zip(key.clone()),
             Operation::Delete | Operation::Truncate => None,
         };
-        let change = Some(Change { operation, key, unchanged, lsn, key_change });
+        let snapshot = SnapshotMark::of(&headers);
+        let change = Some(Change { operation, key, unchanged, lsn, key_change, snapshot });
         Ok((Self { record, change }, fields))
     }
 
     /// The record's offset.
     pub fn offset(&self) -> i64 {
         self.record.offset
+    }
+
+    /// The record's timestamp in milliseconds since the epoch.
+    pub fn time_ms(&self) -> i64 {
+        self.record.time_ms
     }
 
     /// The estimated memory that the row needs until it is committed, in bytes.
@@ -159,7 +167,7 @@ impl Row {
     pub(crate) fn fields(&self, format: ValueFormat) -> Fields {
         let Record { value, hint, .. } = &self.record;
         if self.change.is_some() {
-            let event = ChangeEvent::parse(value.as_deref(), hint.clone());
+            let event = RowChange::parse(value.as_deref(), hint.clone());
             return event.map(|event| event.fields).unwrap_or_default();
         }
         let Some(bytes) = value else { return Fields::default() };

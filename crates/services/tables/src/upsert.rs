@@ -17,6 +17,7 @@ use crate::key_positions::{
 };
 use crate::parquet_reader::{FileParts, Projection};
 use crate::row_stages::{Change, ChangeOrder, Origin, PendingRow, Row, StoredRow};
+use crate::source_snapshot::{FirstOffsets, SOURCE_SNAPSHOT, SourceSnapshot};
 use crate::table::{Isolation, Table, TableChange};
 
 /// The table property that stores the last `TRUNCATE`, as `PARTITION TIMESTAMP [LSN]`.
@@ -66,6 +67,10 @@ pub struct ChangeSet {
     changed: Vec<KeyHash>,
     /// The last buffered `TRUNCATE` of each partition.
     truncations: Vec<Truncation>,
+    /// The state of the source table's repeated snapshot, if this commit changes it.
+    snapshot: Option<SourceSnapshot>,
+    /// If this commit completes that snapshot, the offsets before which it deletes all rows.
+    replaced_before: Option<FirstOffsets>,
     /// The existing table rows from which new rows take their unchanged TOAST values, by the hash
     /// of their key.
     origins: BTreeMap<KeyHash, BTreeSet<StoredRow>>,
@@ -100,19 +105,6 @@ struct Fold<'a> {
 
 fn changes(rows: &[Arc<Row>]) -> impl DoubleEndedIterator<Item = (&Arc<Row>, &Change)> {
     rows.iter().filter_map(|row| Some((row, row.change.as_ref()?)))
-}
-
-/// Whether the buffered rows in `partitions` contain only one of the two events, delete and insert,
-/// of a primary key change.
-pub fn has_partial_key_change<'a>(partitions: impl Iterator<Item = &'a [Arc<Row>]>) -> bool {
-    let mut balance: BTreeMap<&(String, String), i64> = BTreeMap::new();
-    for (_, change) in partitions.flat_map(changes) {
-        if let Some(keys) = &change.key_change {
-            *balance.entry(keys).or_default() +=
-                if change.operation == Operation::Delete { 1 } else { -1 };
-        }
-    }
-    balance.values().any(|count| *count != 0)
 }
 
 impl<'a> Fold<'a> {
@@ -179,10 +171,19 @@ impl ChangeSet {
     /// Computes the net effect of buffered change events on the Iceberg `table`. `partitions` holds
     /// the events of each Kafka partition, in offset order.
     pub fn new(table: &Table, partitions: &[Vec<Arc<Row>>]) -> Self {
-        let is_truncate = |change: &Change| change.operation == Operation::Truncate;
+        let earlier = table.property(SOURCE_SNAPSHOT).and_then(SourceSnapshot::parse);
+        let earlier = earlier.unwrap_or_default();
+        let mut snapshot = earlier.clone();
+        let all_rows: Vec<&Row> = partitions.iter().flatten().map(Arc::as_ref).collect();
+        let replaced_before = snapshot.advance(&all_rows);
+
+        let is_truncate = |row: &Row, change: &Change| {
+            change.operation == Operation::Truncate && snapshot.keeps(row)
+        };
         let of_row = |row: &Row| Truncation { order: row.order(), partition: row.record.partition };
-        let last =
-            partitions.iter().filter_map(|rows| changes(rows).rfind(|(_, it)| is_truncate(it)));
+        let last = partitions
+            .iter()
+            .filter_map(|rows| changes(rows).rfind(|(row, it)| is_truncate(row, it)));
         let last: Vec<(Truncation, i64)> =
             last.map(|(row, _)| (of_row(row), row.offset())).collect();
         let committed = table.property(TRUNCATED).and_then(Truncation::parse);
@@ -194,7 +195,8 @@ impl ChangeSet {
                 }
             })
         };
-        let queue = |rows| changes(rows).filter(|(row, _)| survives(row)).collect();
+        let queue =
+            |rows| changes(rows).filter(|(row, _)| snapshot.keeps(row) && survives(row)).collect();
         let mut queues: Vec<VecDeque<(&Arc<Row>, &Change)>> =
             partitions.iter().map(Vec::as_slice).map(queue).collect();
         let mut fold = Fold::default();
@@ -218,7 +220,9 @@ impl ChangeSet {
             }
         }
         let truncations = last.iter().map(|(truncation, _)| *truncation).collect();
-        let mut set = Self { rows: fold.keyless, truncations, ..Self::default() };
+        let snapshot = Some(snapshot).filter(|snapshot| *snapshot != earlier);
+        let mut set =
+            Self { rows: fold.keyless, truncations, snapshot, replaced_before, ..Self::default() };
         for (key, version) in fold.versions {
             set.changed.push(key_hash(key.as_bytes()));
             if let Version::Pending(row) = version {
@@ -250,6 +254,22 @@ impl ChangeSet {
         &self.stored
     }
 
+    /// The number of rows to write whose unchanged TOAST values are in no earlier row. Call it
+    /// after [`Self::read`].
+    pub fn incomplete_rows(&self) -> usize {
+        let is_missing = |origin: &Origin| match origin {
+            Origin::Buffered(_) => false,
+            Origin::Stored(row) => self.stored.get(row).is_none(),
+            Origin::Unknown => true,
+        };
+        self.rows.iter().filter(|row| row.inherited.values().any(is_missing)).count()
+    }
+
+    /// Whether this commit deletes the rows that a repeated snapshot has replaced.
+    pub fn completes_snapshot(&self) -> bool {
+        self.replaced_before.is_some()
+    }
+
     /// Marks the rows of one data file that this change set replaces as deleted. Returns the
     /// columns and rows that [`Self::read`] must then read from the file, or `None` if it needs
     /// none.
@@ -265,7 +285,8 @@ impl ChangeSet {
         self.deletes.insert(file.path.clone(), replaced);
         let mut rows = keys.positions(&self.origins.keys().copied().collect::<Vec<_>>());
         rows.sort_unstable();
-        if rows.is_empty() && self.truncations.is_empty() {
+        let reads_all = !self.truncations.is_empty() || self.completes_snapshot();
+        if rows.is_empty() && !reads_all {
             return None;
         }
         let is_needed = |name: &str| {
@@ -274,12 +295,12 @@ impl ChangeSet {
                     && ([KEY, OTHER].contains(&name) || self.inherited_columns.contains(name))
         };
         let fields = schema.fields.iter().filter(|field| is_needed(&field.name)).cloned().collect();
-        Some(Projection { fields, rows: self.truncations.is_empty().then_some(rows) })
+        Some(Projection { fields, rows: (!reads_all).then_some(rows) })
     }
 
     /// Scans one Iceberg data file for two things: the unchanged TOAST values that updated rows
-    /// must copy from their old versions, and the rows that a `TRUNCATE` deletes. `deleted` holds
-    /// the sorted positions of the file's already deleted rows.
+    /// must copy from their old versions, and the rows that a `TRUNCATE` or a snapshot deletes.
+    /// `deleted` holds the sorted positions of the file's already deleted rows.
     pub fn read(
         &mut self,
         file: &DataFile,
@@ -299,7 +320,11 @@ impl ChangeSet {
                 long(PARTITION) == Some(truncation.partition.into())
                     || order.precedes(truncation.order)
             };
-            if is_live && self.truncations.iter().any(removes) {
+            let is_replaced = self.replaced_before.as_ref().is_some_and(|first_offsets| {
+                let first = long(PARTITION).and_then(|partition| first_offsets.get(&partition));
+                first.zip(long(OFFSET)).is_none_or(|(first, offset)| offset < *first)
+            });
+            if is_live && (is_replaced || self.truncations.iter().any(removes)) {
                 deletes.push(position);
             }
             let key = value(KEY).and_then(Datum::as_bytes).map(key_hash);
@@ -325,7 +350,13 @@ impl ChangeSet {
         token: &str,
     ) -> Result<Vec<EncodedFile>, TableError> {
         let table = Arc::clone(&change.base);
-        change.watched.push(TRUNCATED.to_owned());
+        change.watched.extend([TRUNCATED, SOURCE_SNAPSHOT].map(str::to_owned));
+        if let Some(snapshot) = &self.snapshot {
+            change.properties.insert(SOURCE_SNAPSHOT.to_owned(), snapshot.to_string());
+        }
+        if self.completes_snapshot() {
+            change.isolation = Isolation::SameSnapshot;
+        }
         if let Some(last) = self.truncations.iter().copied().max() {
             let committed = table.property(TRUNCATED).and_then(Truncation::parse);
             let last = committed.map_or(last, |committed| committed.max(last));

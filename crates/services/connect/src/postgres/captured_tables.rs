@@ -22,6 +22,12 @@ pub(crate) struct CapturedTable {
     /// When the `postgres` source recorded this list of columns, in milliseconds since the Unix
     /// epoch.
     pub(crate) since_ms: i64,
+    /// The ID of the table's newest repeated snapshot, or 0.
+    #[serde(default)]
+    pub(crate) snapshot: i64,
+    /// Whether sinks should still wait for rows of that snapshot.
+    #[serde(default)]
+    pub(crate) is_snapshot_open: bool,
 }
 
 /// Returns the columns of the table whose changes go to `topic`, or none if no source has stored any.

@@ -22,15 +22,17 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use keld_client::Client;
 use keld_schemas::Schema;
-use keld_tables::{Mode, Record, TypeHint, has_partial_key_change};
+use keld_tables::{Mode, Record, TypeHint, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::postgres_column_types::SourceTypes;
 use self::settings::{KIND, Settings};
 use self::writer::{PartitionBuffer, TableWriter};
 use crate::connector_traits::{
-    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+    Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
+use crate::schema_decoding::Decoding;
+use crate::sink_positions::position_note;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -38,9 +40,13 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 /// the commit interval.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
 
-/// A primary key change arrives as a delete event and an insert event. This is how long an Iceberg
-/// commit waits for the second one if the sink consumes all partitions of the topic. The event is
-/// then sure to arrive, unless a transform drops it or an earlier commit included it.
+/// While the buffers are full, a partition pauses if it has this many bytes of rows that wait for
+/// the key changes of other partitions.
+const HELD_BYTES_MAX: usize = 1 << 20;
+
+/// A primary key change arrives as a delete event and an insert event. This is how long the first
+/// one waits after the other partitions have caught up with it, if the sink consumes all of them.
+/// The second is then sure to arrive, unless a transform drops it or an earlier commit included it.
 const KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A primary key change arrives as a delete event and an insert event. This is how long an Iceberg
@@ -73,6 +79,51 @@ struct BufferedTable {
     /// When the oldest buffered batch arrived.
     since: Option<Duration>,
     is_compaction_postponed: bool,
+    /// The wait of the buffered rows for the other event of a key change, if there is one.
+    wait: Option<KeyChangeWait>,
+}
+
+#[derive(Clone, Copy)]
+struct KeyChangeWait {
+    /// The earliest timestamp of a row that waits.
+    time_ms: i64,
+    /// When that row began to wait, or a partition last delivered an earlier record.
+    since: Duration,
+}
+
+impl BufferedTable {
+    fn has_all_partitions(&self) -> bool {
+        self.partitions.len() >= self.partition_count
+    }
+
+    /// Keeps the rows out of the next commit that wait for the other event of a key change. Returns
+    /// true if it gave up waiting, so that the commit separates such events.
+    fn hold_key_changes(&mut self, now: Duration, is_full: bool) -> bool {
+        let rows: Vec<_> = self.partitions.values().map(|it| &it.rows[..]).collect();
+        let lengths = committable_rows(&rows);
+        for (buffer, length) in self.partitions.values_mut().zip(lengths) {
+            buffer.held = buffer.rows.len() - length;
+        }
+
+        let held = self.partitions.values().filter_map(PartitionBuffer::first_held);
+        self.wait = held.map(|row| row.time_ms()).min().map(|time_ms| {
+            let same = self.wait.filter(|wait| wait.time_ms == time_ms);
+            same.unwrap_or(KeyChangeWait { time_ms, since: now })
+        });
+        let is_over = self.wait.is_some_and(|wait| match self.has_all_partitions() {
+            true => now >= wait.since + KEY_CHANGE_TIMEOUT,
+            false => is_full || now >= wait.since + SHARED_KEY_CHANGE_TIMEOUT,
+        });
+        if is_over {
+            self.release_held_rows();
+        }
+        is_over
+    }
+
+    fn release_held_rows(&mut self) {
+        self.partitions.values_mut().for_each(|buffer| buffer.held = 0);
+        self.wait = None;
+    }
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
@@ -101,6 +152,7 @@ impl TableSink {
         partition: &TopicPartition,
         topic_id: String,
         partition_count: usize,
+        note: &str,
     ) -> Result<(), String> {
         let table = match self.tables.entry(partition.topic.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -111,9 +163,10 @@ impl TableSink {
                 partition_count,
                 since: None,
                 is_compaction_postponed: false,
+                wait: None,
             }),
         };
-        let buffer = table.writer.new_buffer(partition.partition.get(), topic_id).await?;
+        let buffer = table.writer.new_buffer(partition.partition.get(), topic_id, note).await?;
         table.partitions.insert(partition.clone(), buffer);
         table.partition_count = partition_count;
         Ok(())
@@ -134,10 +187,11 @@ impl TableSink {
             return Ok(());
         }
         if let Some(table) = self.tables.get_mut(&partition.topic) {
-            table.writer.flush(&table.partitions).await?;
+            table.release_held_rows();
+            table.writer.flush(&mut table.partitions).await?;
         }
         self.durable.remove(partition);
-        self.assign(partition, topic_id, partition_count).await
+        self.assign(partition, topic_id, partition_count, "").await
     }
 
     fn hint(&mut self, schema: &Arc<Schema>) -> Arc<TypeHint> {
@@ -146,9 +200,15 @@ impl TableSink {
         Arc::clone(&self.schema.get_or_insert_with(parse).1)
     }
 
+    fn is_full(&self) -> bool {
+        let buffers = self.tables.values().flat_map(|table| table.partitions.values());
+        buffers.map(|buffer| buffer.bytes).sum::<usize>() >= BUFFER_BYTES_MAX
+    }
+
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
         self.detect_recreated_topic(batch).await?;
         let hints: Vec<_> = batch.schemas.iter().map(|it| Some(self.hint(it.as_ref()?))).collect();
+        let is_full = self.is_full();
         let unassigned = || format!("partition {} is not assigned to this sink", batch.partition);
         let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;
         let source_hint = match self.settings.rules.mode {
@@ -157,6 +217,21 @@ impl TableSink {
         };
         let layout = table.writer.layout().await?;
         let buffer = table.partitions.get_mut(&batch.partition).ok_or_else(unassigned)?;
+        if std::mem::take(&mut buffer.must_rewind) {
+            self.durable.remove(&batch.partition);
+            let rewind = Some(Offset::new(buffer.next));
+            return Ok(WriteOutcome { rewind, ..WriteOutcome::default() });
+        }
+        if let (Some(wait), Some(first)) = (&mut table.wait, batch.items.first()) {
+            if first.timestamp_ms <= wait.time_ms {
+                wait.since = self.settings.env.clock.monotonic();
+            } else if is_full && buffer.held > 0 && buffer.bytes >= HELD_BYTES_MAX {
+                let reason = "other partitions have the other events of its key changes";
+                let deferred = Some((0, reason.to_owned()));
+                return Ok(WriteOutcome { deferred, is_buffered: true, ..WriteOutcome::default() });
+            }
+        }
+
         let mut refused = Vec::new();
         for (index, (item, hint)) in batch.items.iter().zip(hints).enumerate() {
             if item.offset < buffer.next {
@@ -194,32 +269,31 @@ impl TableSink {
             return Ok(Vec::new());
         }
         let now = self.settings.env.clock.monotonic();
-        let buffers = self.tables.values().flat_map(|table| table.partitions.values());
-        let is_forced = is_last || buffers.map(|it| it.bytes).sum::<usize>() >= BUFFER_BYTES_MAX;
+        let is_full = self.is_full();
         for (topic, table) in &mut self.tables {
             let Some(due) = table.since.map(|since| since + self.settings.interval) else {
                 continue;
             };
-            if !is_forced && now < due {
+            if !is_last && !is_full && now < due {
                 continue;
             }
-            let is_split = has_partial_key_change(table.partitions.values().map(|it| &it.rows[..]));
-            let has_all_partitions = table.partitions.len() >= table.partition_count;
-            let timeout =
-                if has_all_partitions { KEY_CHANGE_TIMEOUT } else { SHARED_KEY_CHANGE_TIMEOUT };
+            let is_split = table.hold_key_changes(now, is_full);
             // A sink that stops leaves both events to the next owner.
-            if is_split && (is_last || !is_forced && now < due + timeout) {
+            let is_waiting =
+                |it: &PartitionBuffer| !it.is_dirty || it.held > 0 && it.held == it.rows.len();
+            if is_split && is_last
+                || table.wait.is_some() && table.partitions.values().all(is_waiting)
+            {
                 continue;
             }
-            table.writer.flush(&table.partitions).await?;
-            table.since = None;
+
+            table.writer.flush(&mut table.partitions).await?;
+            table.since = table.wait.map(|_| now);
             let mut flushed = Vec::new();
-            for (partition, buffer) in &mut table.partitions {
-                if std::mem::take(&mut buffer.is_dirty) {
-                    (buffer.rows, buffer.bytes) = (Vec::new(), 0);
-                    self.durable.insert(partition.clone(), Offset::new(buffer.next));
-                    flushed.push(partition.partition.get());
-                }
+            for (partition, buffer) in table.partitions.iter_mut().filter(|(_, it)| it.is_dirty) {
+                self.durable.insert(partition.clone(), Offset::new(buffer.ready_end()));
+                buffer.drop_ready();
+                flushed.push(partition.partition.get());
             }
             // Compaction drops deleted rows, from which the rest of a key change may need values.
             table.is_compaction_postponed = is_split && !table.is_compaction_postponed;
@@ -239,12 +313,35 @@ impl Sink for TableSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
-        _note: &'a str,
+        note: &'a str,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let (topic_id, partition_count) = self.describe(&partition.topic).await?;
-            self.assign(partition, topic_id, partition_count).await
+            self.assign(partition, topic_id, partition_count, note).await
         })
+    }
+
+    fn decoding(&self) -> Decoding {
+        Decoding::WITH_DEFAULTS
+    }
+
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+        let mut review = Review::default();
+        for table in self.tables.values_mut() {
+            review.warning = review.warning.or_else(|| table.writer.warning());
+            for (partition, buffer) in &mut table.partitions {
+                if std::mem::take(&mut buffer.must_rewind) {
+                    self.durable.remove(partition);
+                    review.rewinds.push((partition.clone(), Offset::new(buffer.next)));
+                }
+            }
+        }
+        Box::pin(std::future::ready(Ok(review)))
+    }
+
+    fn settled_note(&self, partition: &TopicPartition) -> String {
+        let buffer = self.tables.get(&partition.topic).and_then(|it| it.partitions.get(partition));
+        buffer.map(|it| position_note(&it.topic_id, it.stored)).unwrap_or_default()
     }
 
     fn leave(&mut self, partitions: &[TopicPartition]) {
@@ -253,6 +350,7 @@ impl Sink for TableSink {
             // The writer stays, because its key index is expensive to rebuild.
             if let Some(table) = self.tables.get_mut(&partition.topic) {
                 table.partitions.remove(partition);
+                table.wait = None;
                 table.since.take_if(|_| table.partitions.is_empty());
                 table.writer.evict();
             }

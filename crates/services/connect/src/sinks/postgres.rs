@@ -1,30 +1,41 @@
 //! The `postgres` sink: upserts and deletes rows by primary key.
 //!
 //! Offsets are stored in the table `keld_offsets`, in the same transaction as the rows, so
-//! redelivered records are skipped.
+//! redelivered records are skipped, and a database that was restored gets its lost records again.
 //!
 //! A record that violates a foreign key is deferred, because the row that it needs may be in another
 //! partition. So is the insert event of a key change that needs the old row's TOAST values. After
 //! `sink.foreign.key.wait.ms` such a record goes to the dead-letter topic.
 
+mod bisection;
+mod copy_state;
+mod review;
 mod tables;
+mod target;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use keld_client::AbsentFields;
 use keld_env::{Env, Monotonic};
+use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::{literal, quoted};
-use keld_pipes::postgres_upsert::{CREATE_MOVED_ROWS, TargetTable, UpsertError, new_table};
-use keld_pipes::{Item, Kind, Setting, SettingType};
-use keld_types::{TopicName, TopicPartition};
+use keld_pipes::postgres_upsert::{CREATE_MOVED_ROWS, CREATE_STALE_ROWS, TargetTable, new_table};
+use keld_pipes::{Item, Kind, PipeDirection, Setting, SettingType};
+use keld_types::{Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
+use self::bisection::{Deferral, FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION, insert};
+use self::copy_state::LockedCopy;
 pub(crate) use self::tables::check;
+use self::target::CachedTarget;
 use crate::connector_traits::{
-    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+    Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
-use crate::postgres::{PgConfig, PgConnection, config, is_data_error, sqlstate};
+use crate::postgres::{PgConfig, PgConnection, config, sqlstate};
+use crate::schema_decoding::Decoding;
+use crate::sink_positions::{noted_position, position_note};
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -61,13 +72,13 @@ const KIND: Kind = Kind {
             name: "auto.create",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether to create a missing table from the first records",
+            about: "whether to create a missing table from the first records, and to add and widen columns as in the table of a postgres source",
         },
         Setting {
             name: "truncate",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition",
+            about: "whether to delete the rows that a repeated snapshot lacks, and all rows on a TRUNCATE event, which needs a topic with one partition",
         },
         Setting {
             name: "foreign.key.wait.ms",
@@ -81,10 +92,8 @@ const KIND: Kind = Kind {
 /// The timeout for a statement, below the consumer's maximum poll interval.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(240);
 
-const FOREIGN_KEY_VIOLATION: &str = "23503";
-
 /// The SQL that creates the table in which the sink stores its offsets. The column `refused` lists
-/// the records of the last batch that the database rejected.
+/// the records of the last batch that the database rejected. The partition −1 is for `copy_state`.
 const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
                        topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
 
@@ -94,18 +103,29 @@ struct PostgresSink {
     pipe: String,
     config: PgConfig,
     table: String,
+    from: Vec<String>,
     connection: Option<PgConnection>,
     /// The ID and partition count of each input topic. A changed ID reveals a recreated topic.
     topics: BTreeMap<TopicName, (String, usize)>,
     creates_tables: bool,
     /// Whether the table `keld_moved_rows` is known to exist.
     has_moved_rows: bool,
+    /// Whether the table `keld_stale_rows` is known to exist.
+    has_stale_rows: bool,
     applies_truncate: bool,
     foreign_key_wait: Duration,
     /// For each partition with a record postponed by a foreign key violation: the record's offset,
     /// and when it was first postponed.
     waiting: BTreeMap<TopicPartition, (i64, Monotonic)>,
-    targets: BTreeMap<TopicName, TargetTable>,
+    targets: BTreeMap<TopicName, CachedTarget>,
+    /// For each assigned partition, the offset that the database is known to have stored.
+    written: BTreeMap<TopicPartition, i64>,
+    /// When the sink last wrote rows of an incomplete snapshot, or its last row, for each topic.
+    snapshot_rows_at: BTreeMap<TopicName, Monotonic>,
+    /// When the next review of the database is due.
+    review_at: Monotonic,
+    /// Why a copy differed from its source at the last review.
+    difference: Option<String>,
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
@@ -116,14 +136,23 @@ fn open(ctx: SinkContext) -> SinkFuture {
         pipe: ctx.pipe.name.clone(),
         config,
         table: ctx.options.text("table").to_owned(),
+        from: match &ctx.pipe.way {
+            PipeDirection::Out { from, .. } => from.clone(),
+            PipeDirection::In { .. } => Vec::new(),
+        },
         connection: None,
         topics: BTreeMap::new(),
         creates_tables: ctx.options.is("auto.create"),
         has_moved_rows: false,
+        has_stale_rows: false,
         applies_truncate: ctx.options.is("truncate"),
         foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
         waiting: BTreeMap::new(),
         targets: BTreeMap::new(),
+        written: BTreeMap::new(),
+        snapshot_rows_at: BTreeMap::new(),
+        review_at: Monotonic::default(),
+        difference: None,
     };
     let sink = config.map(|config| Box::new(sink(config)) as Box<dyn Sink>);
     Box::pin(std::future::ready(sink))
@@ -145,6 +174,41 @@ impl PostgresSink {
         tables::table_name(&self.table, topic.as_str())
     }
 
+    /// Keeps the connection after a success. Dropping it rolls its transaction back, and the next
+    /// one may reach a database with other tables.
+    fn release(&mut self, connection: PgConnection, is_ok: bool) {
+        if is_ok {
+            self.connection = Some(connection);
+        } else {
+            self.targets.clear();
+            (self.has_moved_rows, self.has_stale_rows) = (false, false);
+        }
+    }
+
+    /// Identifies this pipe and `topic` among all pipes that write to the database.
+    fn owner_of(&self, topic: &TopicName) -> String {
+        format!("{}/{topic}", self.pipe)
+    }
+
+    /// Whether another topic of the pipe is written to the same table.
+    fn shares_table(&self, topic: &TopicName) -> bool {
+        let table = self.table_of(topic);
+        let others = self.from.iter().filter(|other| *other != topic.as_str());
+        others.map(|other| tables::table_name(&self.table, other)).any(|other| other == table)
+    }
+
+    fn deletes_stale_rows(&self, topic: &TopicName) -> bool {
+        self.applies_truncate && !self.shares_table(topic)
+    }
+
+    async fn create_stale_rows(&mut self, connection: &mut PgConnection) -> Result<(), String> {
+        if !self.has_stale_rows {
+            tables::create(connection, &self.config, "keld_stale_rows", CREATE_STALE_ROWS).await?;
+            self.has_stale_rows = true;
+        }
+        Ok(())
+    }
+
     /// If `error` is a PostgreSQL permission error from writing the records of `topic`, adds the
     /// missing `GRANT` statement to its text.
     fn explain(&self, topic: &TopicName, error: String) -> String {
@@ -159,66 +223,11 @@ impl PostgresSink {
             }
             _ if error.contains("row-level security") => return error,
             _ if error.contains("keld_moved_rows") => "ALL ON keld_moved_rows".into(),
+            _ if error.contains("keld_stale_rows") => "ALL ON keld_stale_rows".into(),
             _ if error.contains("keld_offsets") => "SELECT, INSERT, UPDATE ON keld_offsets".into(),
             _ => format!("SELECT, INSERT, UPDATE, DELETE ON {}", quoted(&table)),
         };
         self.config.suggest_grant(error, &privilege)
-    }
-
-    /// Returns the columns and primary key of the PostgreSQL table that receives a topic's records.
-    /// They are cached until a write fails. Returns `None` if the sink is to create the table, and
-    /// `items` have no row from which to choose its columns.
-    async fn target(
-        &mut self,
-        connection: &mut PgConnection,
-        topic: &TopicName,
-        items: &[Item],
-    ) -> Result<Option<TargetTable>, String> {
-        if let Some(target) = self.targets.get(topic) {
-            return Ok(Some(target.clone()));
-        }
-        let mut name = self.table_of(topic);
-        let mut columns = tables::columns(connection, &name).await?;
-        if columns.is_empty()
-            && self.table.is_empty()
-            && let Some(source_name) = tables::source_name(&self.client, topic.as_str()).await?
-        {
-            name = source_name;
-            columns = tables::columns(connection, &name).await?;
-        }
-        if columns.is_empty() {
-            let create =
-                tables::create_statement(&self.client, connection, &name, topic.as_str(), items);
-            match (self.creates_tables, create.await?) {
-                (true, None) => return Ok(None),
-                (true, Some(create)) => {
-                    tables::create(connection, &self.config, &name, &create).await?;
-                    tracing::info!(pipe = self.pipe, statement = create, "created table {name}");
-                    columns = tables::columns(connection, &name).await?;
-                }
-                (false, create) => {
-                    let with = create.map(|create| format!(" with {create};")).unwrap_or_default();
-                    return Err(format!(
-                        "table {name} does not exist: set sink.auto.create=true, choose another \
-                         with sink.table, or create it{with}"
-                    ));
-                }
-            }
-        }
-        tables::adopt_source_precision(&self.client, topic.as_str(), &mut columns).await?;
-        // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
-        let is_ordered = self.topics.get(topic).is_some_and(|(_, partitions)| *partitions == 1);
-        let applies_truncate = self.applies_truncate && is_ordered;
-        let target = TargetTable {
-            columns,
-            keys: connection.primary_key(&name).await?,
-            name,
-            applies_truncate,
-            is_ordered,
-            owner: format!("{}/{topic}", self.pipe),
-        };
-        self.targets.insert(topic.clone(), target.clone());
-        Ok(Some(target))
     }
 
     fn may_defer(&self, partition: &TopicPartition) -> bool {
@@ -241,23 +250,60 @@ impl PostgresSink {
         if let Some(offset) = offset.filter(|offset| known != Some(*offset)) {
             self.waiting.insert(partition.clone(), (offset, self.env.clock.monotonic()));
         } else if offset.is_none()
-            && refused.iter().all(|(_, it)| sqlstate(it) != FOREIGN_KEY_VIOLATION)
+            && refused
+                .iter()
+                .all(|(_, it)| ![FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION].contains(&sqlstate(it)))
         {
             self.waiting.remove(partition);
         }
     }
 
+    /// Follows the snapshots in `items`, and completes `target` with the state of its `copy`.
+    async fn prepare_copy(
+        &mut self,
+        connection: &mut PgConnection,
+        (copy, target): (&mut LockedCopy, &mut TargetTable),
+        topic: &TopicName,
+        items: &[Item],
+    ) -> Result<(), String> {
+        if !target.keys.is_empty() {
+            target.referrers = std::mem::take(&mut copy.referrers);
+        }
+        copy.state.has_marks |= !target.referrers.is_empty();
+        let was_complete = copy.state.is_complete;
+        let start =
+            copy.follow_snapshot(connection, target, items, self.deletes_stale_rows(topic)).await?;
+        (target.has_marks, target.snapshot) = (copy.state.has_marks, copy.state.snapshot);
+
+        let now = self.env.clock.monotonic();
+        if target.has_marks {
+            self.create_stale_rows(connection).await?;
+            self.review_at = now;
+        }
+        let continues = items.iter().any(|item| !SnapshotMark::of(&item.headers).is_complete);
+        if continues || start.is_some() || was_complete != copy.state.is_complete {
+            self.snapshot_rows_at.insert(topic.clone(), now);
+        }
+        match start {
+            Some(sql) => connection.rows(&sql).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// Writes a batch of records and the offset after it to PostgreSQL in one database transaction.
+    /// Returns `None`, with nothing written, if the cached description of the table may be why a
+    /// record failed.
     async fn carry(
         &mut self,
         connection: &mut PgConnection,
         batch: &Batch,
-    ) -> Result<WriteOutcome, String> {
+    ) -> Result<Option<WriteOutcome>, String> {
         let TopicPartition { topic, partition } = &batch.partition;
-        let Some(target) = self.target(connection, topic, &batch.items).await? else {
+        let is_cached = self.targets.contains_key(topic);
+        let Some((oid, mut target)) = self.target(connection, topic, &batch.items).await? else {
             // A table that does not exist has no rows to delete.
             let refused = new_table::unreadable(&batch.items);
-            return Ok(WriteOutcome { refused, ..WriteOutcome::default() });
+            return Ok(Some(WriteOutcome { refused, ..WriteOutcome::default() }));
         };
         if !self.has_moved_rows && target.needs_moved_rows(&batch.items) {
             tables::create(connection, &self.config, "keld_moved_rows", CREATE_MOVED_ROWS).await?;
@@ -269,7 +315,10 @@ impl PostgresSink {
             literal(&self.pipe),
             literal(topic.as_str())
         );
+
         connection.rows("BEGIN").await?;
+        let mut copy =
+            LockedCopy::lock(connection, (&self.pipe, topic.as_str()), oid, &batch.items).await?;
         let first = format!(
             "INSERT INTO keld_offsets VALUES ({}, {}, {partition}, {}, 0, '[]') ON CONFLICT DO NOTHING",
             literal(&self.pipe),
@@ -287,6 +336,15 @@ impl PostgresSink {
             }
             _ => (0, Value::Null),
         };
+        if self.written.get(&batch.partition).is_some_and(|written| next < *written) {
+            connection.rows("ROLLBACK").await?;
+            self.written.insert(batch.partition.clone(), next);
+            return Ok(Some(WriteOutcome {
+                rewind: Some(Offset::new(next)),
+                ..WriteOutcome::default()
+            }));
+        }
+
         let new = batch.items.partition_point(|item| item.offset < next);
         let (old, items) = batch.items.split_at(new);
         // The group offset was not committed, so these records may not have reached the dead-letter
@@ -301,9 +359,32 @@ impl PostgresSink {
             })
             .collect();
         let mut deferred = None;
+        let mut stored = next;
         if next < batch.next.get() {
-            let WriteOutcome { refused: found, deferred: blocked, .. } =
-                insert(connection, &target, items, self.may_defer(&batch.partition)).await?;
+            if let Some(copy) = &mut copy {
+                self.prepare_copy(connection, (copy, &mut target), topic, items).await?;
+            }
+            let deferral = Deferral {
+                is_allowed: self.may_defer(&batch.partition),
+                deletes_stale_rows: self.deletes_stale_rows(topic),
+            };
+            let outcome = insert(connection, &target, items, deferral).await?;
+            // The source table may have been altered since.
+            if is_cached
+                && copy.is_some()
+                && !outcome.as_ref().is_ok_and(|it| it.refused.is_empty())
+            {
+                return connection.rows("ROLLBACK").await.map(|_| None);
+            }
+            let WriteOutcome { refused: found, deferred: blocked, .. } = outcome?;
+            if let Some(copy) = &mut copy {
+                // The snapshot cannot continue until the rows that it replaces are gone.
+                let collides =
+                    blocked.as_ref().is_some_and(|(_, it)| sqlstate(it) == UNIQUE_VIOLATION);
+                copy.state.is_complete |= collides && deferral.deletes_stale_rows;
+                copy.save(connection).await?;
+            }
+
             let blocked_at =
                 blocked.as_ref().and_then(|(index, _)| Some(items.get(*index)?.offset));
             self.track_wait(&batch.partition, blocked_at, &found);
@@ -312,107 +393,81 @@ impl PostgresSink {
                 items.get(*place).map(|item| json!([item.offset, reason]))
             });
             let offsets = literal(&offsets.collect::<Value>().to_string());
+            stored = blocked_at.unwrap_or(batch.next.get());
             let moved = format!(
-                "UPDATE keld_offsets SET topic_id = {}, next = {}, refused = {offsets} WHERE {place}",
+                "UPDATE keld_offsets SET topic_id = {}, next = {stored}, refused = {offsets} WHERE {place}",
                 literal(&id),
-                blocked_at.unwrap_or(batch.next.get())
             );
             connection.rows(&moved).await?;
             refused.extend(found.into_iter().map(|(place, reason)| (new + place, reason)));
         }
         connection.rows("COMMIT").await?;
-        Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() })
-    }
-}
 
-/// Writes records to PostgreSQL, and returns those that the database rejects, which it finds by
-/// bisecting the batch. With `may_defer`, it stops at the first record that violates a foreign key.
-async fn insert(
-    connection: &mut PgConnection,
-    target: &TargetTable,
-    items: &[Item],
-    may_defer: bool,
-) -> Result<WriteOutcome, String> {
-    let mut refused: Vec<(usize, String)> = Vec::new();
-    // A stack of the ranges that remain to be written.
-    let mut left = vec![(0, items)];
-    while let Some((place, items)) = left.pop() {
-        if items.is_empty() {
-            continue;
-        }
-        let reason = match target.sql(items) {
-            Ok(statements) => {
-                connection.rows("SAVEPOINT batch").await?;
-                // Deferrable constraints are checked once, after the last statement. A check at the
-                // commit would not show which row violates them.
-                let sql = format!(
-                    "SET CONSTRAINTS ALL DEFERRED; {}; SET CONSTRAINTS ALL IMMEDIATE",
-                    statements.join("; ")
-                );
-                match connection.attempt(&sql).await? {
-                    Ok(()) => {
-                        connection.rows("RELEASE batch").await?;
-                        continue;
-                    }
-                    Err(reason) if !is_data_error(&reason) => return Err(reason),
-                    Err(reason) => {
-                        connection.rows("ROLLBACK TO batch").await?;
-                        reason
-                    }
-                }
-            }
-            Err(UpsertError::Table(reason)) => return Err(reason),
-            Err(UpsertError::Item(wrong, reason)) => {
-                refused.push((place + wrong, reason));
-                let (before, rest) = items.split_at(wrong);
-                left.push((place + wrong + 1, rest.get(1..).unwrap_or_default()));
-                left.push((place, before));
-                continue;
-            }
-        };
-        if let [_] = items {
-            if may_defer && sqlstate(&reason) == FOREIGN_KEY_VIOLATION {
-                refused.retain(|(index, _)| *index < place);
-                let deferred = Some((place, reason));
-                return Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() });
-            }
-            refused.push((place, reason));
-            continue;
-        }
-        let (first, second) = items.split_at(items.len() / 2);
-        left.push((place + first.len(), second));
-        left.push((place, first));
+        self.written.insert(batch.partition.clone(), stored);
+        let note = position_note(&id, stored);
+        Ok(Some(WriteOutcome { note, refused, deferred, ..WriteOutcome::default() }))
     }
-    Ok(WriteOutcome { refused, ..WriteOutcome::default() })
 }
 
 impl Sink for PostgresSink {
     fn begin<'a>(
         &'a mut self,
         partition: &'a TopicPartition,
-        _note: &'a str,
+        note: &'a str,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let topic = self.client.topic(&partition.topic, false).await;
             let topic = topic.map_err(|error| error.to_string())?;
-            self.topics
-                .insert(partition.topic.clone(), (topic.id.to_string(), topic.partitions.len()));
+            let id = topic.id.to_string();
+            self.written.insert(partition.clone(), noted_position(note, &id));
+            self.topics.insert(partition.topic.clone(), (id, topic.partitions.len()));
             self.targets.remove(&partition.topic);
+            self.review_at = self.env.clock.monotonic();
             Ok(())
         })
+    }
+
+    fn leave(&mut self, partitions: &[TopicPartition]) {
+        self.written.retain(|partition, _| !partitions.contains(partition));
+    }
+
+    fn decoding(&self) -> Decoding {
+        Decoding { absent: AbsentFields::DefaultsAndNulls, has_logical_fields: true }
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
             let mut connection = self.connected().await?;
-            let written = self.carry(&mut connection, batch).await;
-            match &written {
-                Ok(_) => self.connection = Some(connection),
-                // Dropping the connection rolls the transaction back. The table may have been
-                // altered.
-                Err(_) => (self.targets, self.has_moved_rows) = (BTreeMap::new(), false),
-            }
+            // Without a cached description, `carry` has a result.
+            let written = loop {
+                if let Some(written) = self.carry(&mut connection, batch).await.transpose() {
+                    break written;
+                }
+                self.targets.remove(&batch.partition.topic);
+                self.has_stale_rows = false;
+            };
+            self.release(connection, written.is_ok());
             written.map_err(|error| self.explain(&batch.partition.topic, error).into())
+        })
+    }
+
+    fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
+        Box::pin(async move {
+            if self.written.is_empty() {
+                return Ok(Review::default());
+            }
+            if self.env.clock.monotonic() < self.review_at {
+                return Ok(Review { difference: self.difference.clone(), ..Review::default() });
+            }
+
+            let mut connection = self.connected().await?;
+            let review = self.review_database(&mut connection).await;
+            self.release(connection, review.is_ok());
+            match &review {
+                Ok(review) => self.difference.clone_from(&review.difference),
+                Err(_) => self.review_at = self.env.clock.monotonic(),
+            }
+            review
         })
     }
 }

@@ -12,6 +12,7 @@
 mod checkpoint;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
+mod migrations;
 pub(crate) mod preflight;
 mod privileges;
 mod publications;
@@ -76,6 +77,12 @@ const KIND: Kind = Kind {
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
             about: "whether a delete event has zero or an empty value, as in Debezium, instead of null for each NOT NULL column that PostgreSQL does not send",
+        },
+        Setting {
+            name: "snapshot.migrations",
+            default: Some("true"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether a table is read again after a migration that changes its rows without change events; if false, the pipe's status only names the table",
         },
     ],
 };
@@ -163,7 +170,9 @@ impl<'a> Session<'a> {
         let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
         let changes =
             PgOutputDecoder::new(prefix.unwrap_or(&ctx.pipe.name), options.text("database"));
-        Ok(Self { config, control, checkpoint, slot, publications, changes })
+        let mut session = Self { config, control, checkpoint, slot, publications, changes };
+        session.detect_migrations().await?;
+        Ok(session)
     }
 
     async fn run(mut self) -> Result<Infallible, String> {
@@ -236,6 +245,7 @@ impl<'a> Session<'a> {
         let (config, changes, publications) = (&self.config, &self.changes, &self.publications);
         let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };
         self.checkpoint.pending = reader.read(&mut self.checkpoint, Some(&pending)).await?;
+        self.checkpoint.migrated.retain(|oid| self.checkpoint.pending.contains(oid));
         self.checkpoint.save().await?;
         Ok(self.checkpoint.pending.is_empty())
     }

@@ -9,30 +9,30 @@ use serde_json::Value;
 use super::date_conversion::{self, DAY_US};
 
 const BOOLEAN: u32 = 16;
-const BYTES: u32 = 17;
-const BIGINT: u32 = 20;
-const SMALLINT: u32 = 21;
-const INTEGER: u32 = 23;
-const TEXT: u32 = 25;
+pub(super) const BYTES: u32 = 17;
+pub(super) const BIGINT: u32 = 20;
+pub(super) const SMALLINT: u32 = 21;
+pub(super) const INTEGER: u32 = 23;
+pub(super) const TEXT: u32 = 25;
 const OID: u32 = 26;
 const JSON: u32 = 114;
-const REAL: u32 = 700;
-const DOUBLE: u32 = 701;
-const DATE: u32 = 1082;
-const TIME: u32 = 1083;
-const TIMESTAMP: u32 = 1114;
-const TIMESTAMP_WITH_ZONE: u32 = 1184;
+pub(super) const REAL: u32 = 700;
+pub(super) const DOUBLE: u32 = 701;
+pub(super) const DATE: u32 = 1082;
+pub(super) const TIME: u32 = 1083;
+pub(super) const TIMESTAMP: u32 = 1114;
+pub(super) const TIMESTAMP_WITH_ZONE: u32 = 1184;
 const INTERVAL: u32 = 1186;
 const TIME_WITH_ZONE: u32 = 1266;
-const NUMERIC: u32 = 1700;
-const UUID: u32 = 2950;
+pub(super) const NUMERIC: u32 = 1700;
+pub(super) const UUID: u32 = 2950;
 const JSONB: u32 = 3802;
 
 /// The lowest OID of a PostgreSQL type that is not built in, and may therefore be a domain.
 const FIRST_CUSTOM: u32 = 10_000;
 
 /// Element types, each with the OID of its array type.
-const ARRAYS: [(u32, u32); 16] = [
+pub(super) const ARRAYS: [(u32, u32); 16] = [
     (BOOLEAN, 1000),
     (BYTES, 1001),
     (SMALLINT, 1005),

@@ -51,8 +51,9 @@ impl TargetTable {
         if !self.can_update_key() && !has_unchanged(item) {
             return None;
         }
-        let other =
-            |name: &str| self.key(Some(item.header(name.as_bytes())?), &Fields::new(), true).ok();
+        let other = |name: &str| {
+            self.key(item, Some(item.header(name.as_bytes())?), &Fields::new(), true).ok()
+        };
         let (is_delete, old, new) = match other(NEW_KEY) {
             Some(new) => (true, key.clone(), new),
             None => (false, other(OLD_KEY)?, key.clone()),
@@ -73,7 +74,8 @@ impl TargetTable {
             )));
         }
         // A row can make the same move twice, but not at the same LSN.
-        let parts = vec![(&*self.owner).into(), envelope::lsn(item), old.into(), new.into()];
+        let lsn = envelope::event(item).ok().and_then(|event| event.lsn);
+        let parts = vec![(&*self.owner).into(), lsn.into(), old.into(), new.into()];
         let id =
             format!("sha256(convert_to({}, 'UTF8'))", literal(&Value::Array(parts).to_string()));
         if !is_delete {
@@ -111,6 +113,7 @@ impl TargetTable {
         );
         statements.push(format!("DO {}", literal(&wait)));
         let mut names = self.writable_names(&row);
+        let unmark = self.unmark(std::iter::once(&row));
         let sent = self.rows(&names, vec![row.into()]);
         let mut parked = String::new();
         for column in unchanged.iter().filter(|column| column.writable != Writable::Never) {
@@ -123,6 +126,7 @@ impl TargetTable {
             "(SELECT s.*{parked} FROM {sent} AS s, keld_moved_rows AS m WHERE m.change = {id})"
         );
         self.upsert(&names, false, &rows, statements);
+        statements.extend(unmark);
         statements.push(format!("DELETE FROM keld_moved_rows WHERE change = {id}"));
     }
 }

@@ -1,11 +1,12 @@
 //! Chooses the columns and the primary key of a missing target table.
 //!
 //! The columns are the fields of the records. A column's type comes from the source table, or else
-//! from the record's Kafka Connect schema, or else from its JSON values.
+//! from the record's Kafka Connect or Avro schema, or else from its JSON values.
 
 use serde_json::Value;
 
 use super::envelope::{self, Operation};
+use crate::logical_types::LogicalField;
 use crate::pipe_record::Item;
 use crate::postgres::{Column, Type, identifier, quoted};
 
@@ -39,15 +40,19 @@ pub fn columns_for(items: &[Item], source: &[Column]) -> Vec<Column> {
         if keys.as_ref().is_none_or(Vec::is_empty) {
             keys = Some(names);
         }
-        let schema = envelope::row_schema(item);
+        let schema = envelope::event(item).ok().and_then(|it| it.row_schema).unwrap_or_default();
         for (name, value) in row {
             let captured = source.iter().find(|column| column.name == name).map(|it| it.of);
             let declared = || {
                 let mut fields = schema["fields"].as_array()?.iter();
                 Some(Type::of_connect_schema(fields.find(|field| field["field"] == *name)?))
             };
-            let of =
-                captured.map(Type::portable).or_else(declared).or_else(|| Type::of_json(&value));
+            let logical = || {
+                let logical = LogicalField::type_of(&item.logical_fields, &name, &value)?;
+                Some(Type::of_logical(logical, &value))
+            };
+            let of = captured.map(Type::portable).or_else(declared).or_else(logical);
+            let of = of.or_else(|| Type::of_json(&value));
             match types.iter_mut().find(|(known, _)| *known == name) {
                 None => types.push((name, of)),
                 Some((_, known)) if known.is_none() => *known = of,

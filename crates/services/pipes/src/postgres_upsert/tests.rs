@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::*;
-use crate::postgres::{Column, HAS_UNCHANGED, NEW_KEY, OLD_KEY, UNCHANGED};
+use crate::change_event::UNCHANGED;
+use crate::postgres::{Column, HAS_UNCHANGED, NEW_KEY, OLD_KEY};
 
 fn item(key: Value, value: Value) -> Item {
     let key = (!key.is_null()).then(|| key.to_string().into());
@@ -17,6 +18,7 @@ fn target() -> TargetTable {
         of: Type::of(id),
         sql_type: sql_type.to_owned(),
         writable: Writable::Always,
+        checked_type: None,
     };
     TargetTable {
         name: "shop.orders".to_owned(),
@@ -27,6 +29,9 @@ fn target() -> TargetTable {
         applies_truncate: false,
         is_ordered: false,
         owner: "copy/orders".to_owned(),
+        referrers: Vec::new(),
+        has_marks: false,
+        snapshot: 0,
     }
 }
 
@@ -121,7 +126,7 @@ fn a_schema_wrapper_is_removed_and_its_decimals_are_decoded() {
         "field": "note", "name": "org.apache.kafka.connect.data.Decimal", "parameters": { "scale": "2" }
     });
     let schema = json!({ "type": "struct", "fields": [{ "field": "after", "fields": [decimal] }] });
-    for (bytes, digits) in [("B88=", "1999e-2"), ("/wA=", "-256e-2"), ("AA==", "0e-2")] {
+    for (bytes, digits) in [("B88=", "19.99"), ("/wA=", "-2.56"), ("AA==", "0.00")] {
         let key = json!({ "schema": { "type": "struct" }, "payload": { "id": 1 } });
         let value =
             json!({ "schema": schema, "payload": { "op": "c", "after": { "note": bytes } } });

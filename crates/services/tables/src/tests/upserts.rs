@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES, UNCHANGED};
 use keld_pipes::postgres::{Column, Type};
 use serde_json::{Value, json};
 
 use super::{MemoryTable, record, rules};
-use crate::change_event::UNCHANGED;
 use crate::data_file::Content;
-use crate::{Mode, Record, TypeHint};
+use crate::{Mode, Record, TypeHint, committable_rows};
 
 /// A source table whose changes go to a topic with three partitions.
 #[derive(Default)]
@@ -17,6 +17,7 @@ struct Source {
     rows: BTreeMap<u64, (u64, String)>,
     topic: Vec<Record>,
     lsn: i64,
+    snapshot: i64,
 }
 
 fn key(id: u64) -> String {
@@ -28,13 +29,16 @@ impl Source {
         self.lsn += 1;
         let value =
             json!({ "before": null, "after": after, "op": op, "source": { "lsn": self.lsn } });
-        let change = Record {
+        let mut change = Record {
             partition: (id % 3) as i32,
             time_ms: self.lsn / 4,
             key: (op != "t").then(|| key(id).into()),
             headers: Vec::from_iter(header.map(|(name, id)| (name.into(), Some(key(id).into())))),
             ..record(&value.to_string())
         };
+        if self.snapshot > 0 {
+            change.headers.push((SNAPSHOT.into(), Some(self.snapshot.to_string().into())));
+        }
         let tombstone = (op == "d").then(|| Record { value: None, ..change.clone() });
         self.topic.extend([change].into_iter().chain(tombstone));
     }
@@ -67,6 +71,24 @@ impl Source {
         }
     }
 
+    /// Deletes a row without an event, and reads the table again.
+    fn repeat_snapshot(&mut self) {
+        self.rows.pop_first();
+        self.rows.insert(99, (0, "new".to_owned()));
+        self.lsn += 4;
+        self.snapshot = self.lsn / 4;
+        let last = self.rows.keys().next_back().copied();
+        for (id, (n, toast)) in self.rows.clone() {
+            let header = (Some(id) != last).then_some((SNAPSHOT_CONTINUES, 0));
+            self.emit("r", id, json!({ "id": id, "n": n, "toast": toast }), header);
+        }
+    }
+
+    fn partitions(&self) -> [VecDeque<Record>; 3] {
+        [0, 1, 2]
+            .map(|index| self.topic.iter().filter(|it| it.partition == index).cloned().collect())
+    }
+
     fn assert_equal(&self, table: &MemoryTable, seed: u64) {
         let mut rows = table.rows();
         rows.sort_by_key(|row| row["id"].as_u64());
@@ -86,14 +108,15 @@ fn random(seed: u64) -> impl FnMut(u64) -> u64 {
 
 #[test]
 fn the_table_equals_the_source_however_far_a_partition_lags() {
-    for seed in 0..2 {
+    for (seed, repeats_snapshot) in [(0, false), (1, false), (2, true), (3, true)] {
         let (mut random, mut source) = (random(seed), Source::default());
         let mut table = MemoryTable::new(rules(Mode::Upsert));
         (0..500).for_each(|_| source.change([random(100), random(30), random(30)], false));
-        let of = |partition| {
-            source.topic.iter().filter(|it| it.partition == partition).cloned().collect()
-        };
-        let mut partitions: [VecDeque<Record>; 3] = [0, 1, 2].map(of);
+        if repeats_snapshot {
+            source.repeat_snapshot();
+            (0..20).for_each(|_| source.change([1 + random(99), random(30), random(30)], false));
+        }
+        let mut partitions = source.partitions();
         while partitions.iter().any(|records| !records.is_empty()) {
             let records = &mut partitions[random(3) as usize];
             let count = records.len().min(random(50) as usize);
@@ -117,6 +140,31 @@ fn key_changes_keep_unchanged_values_wherever_a_commit_falls() {
             table.compact();
             source.assert_equal(&table, seed);
         }
+    }
+}
+
+#[test]
+fn committable_rows_keep_unchanged_values_however_far_a_partition_lags() {
+    for seed in 0..2 {
+        let (mut random, mut source) = (random(seed), Source::default());
+        let mut table = MemoryTable::new(rules(Mode::Upsert));
+        (0..400).for_each(|_| source.change([1 + random(99), random(20), random(20)], true));
+
+        let mut partitions = source.partitions();
+        let mut buffers: [Vec<Record>; 3] = Default::default();
+        while partitions.iter().any(|records| !records.is_empty()) {
+            let index = random(3) as usize;
+            let count = partitions[index].len().min(random(50) as usize);
+            buffers[index].extend(partitions[index].drain(..count));
+
+            let admit = |record: &Record| Arc::new(table.layout().admit(record.clone()).unwrap());
+            let rows = buffers.each_ref().map(|it| it.iter().map(admit).collect::<Vec<_>>());
+            let lengths = committable_rows(&rows.each_ref().map(Vec::as_slice));
+            let ready = buffers.iter_mut().zip(lengths).flat_map(|(it, length)| it.drain(..length));
+            assert_eq!(table.write(ready), []);
+            table.compact();
+        }
+        source.assert_equal(&table, seed);
     }
 }
 

@@ -80,6 +80,14 @@ pub(super) async fn has_catalog_commits(store: &TableStore) -> Result<bool, Stri
     Ok(files.iter().any(|file| file.name.contains(".metadata.json")))
 }
 
+/// Deletes a `latest.metadata.json` from before `sink.latest.file=false`, which would go stale.
+pub(super) async fn remove_unwanted_latest_file(store: &TableStore) -> Result<(), String> {
+    if !store.has_latest_file && store.objects.get(LATEST, None).await?.is_some() {
+        store.objects.delete(LATEST).await?;
+    }
+    Ok(())
+}
+
 /// Updates `version-hint.text` and `latest.metadata.json` to the table's current version, because
 /// some query engines rely on the hint alone. The hint can be stale if a writer was killed before
 /// updating it, or overwrote a newer one.
@@ -90,7 +98,9 @@ pub(super) async fn update_hint(store: &TableStore) -> Result<(), String> {
         if latest == 0 || hint == Some(latest) {
             return Ok(());
         }
-        if let Some(metadata) = store.objects.get(&Table::path_of(latest), None).await? {
+        if store.has_latest_file
+            && let Some(metadata) = store.objects.get(&Table::path_of(latest), None).await?
+        {
             store.objects.put(LATEST, metadata).await?;
         }
         store.objects.put(HINT, latest.to_string().into()).await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use keld_client::Client;
 use keld_pipes::Item;
+use keld_pipes::change_event::SnapshotMark;
 use keld_tables::TypeHint;
 use serde_json::Value;
 
@@ -19,23 +20,27 @@ pub(super) struct SourceTypes {
     /// The record field names for which the column types were last looked up, including names that
     /// the source table lacks.
     fields: BTreeSet<String>,
+    /// The ID of the newest repeated snapshot, which follows each change of a type.
+    snapshot: i64,
     hint: Option<Arc<TypeHint>>,
 }
 
 impl SourceTypes {
     /// Returns the column types of the PostgreSQL table from which the records of `batch` were
     /// captured. The types are cached, and are reloaded when a record has a field that was not seen
-    /// before.
+    /// before, or starts a snapshot.
     pub(super) async fn hint(
         &mut self,
         client: &Client,
         batch: &Batch,
     ) -> Result<Option<Arc<TypeHint>>, String> {
         let fields = newest_fields(&batch.items);
-        if fields.iter().any(|name| !self.fields.contains(name)) {
+        let snapshot = batch.items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
+        if snapshot > self.snapshot || fields.iter().any(|name| !self.fields.contains(name)) {
             let columns = captured_tables::columns(client, batch.partition.topic.as_str()).await?;
             self.hint = Some(Arc::new(TypeHint::of_change_events(&columns)));
             self.fields = fields.into_iter().collect();
+            self.snapshot = self.snapshot.max(snapshot);
         }
         Ok(self.hint.clone())
     }

@@ -48,6 +48,12 @@ pub(super) const KIND: Kind = Kind {
             about: "how long replaced snapshots and files are kept for running queries, in milliseconds",
         },
         Setting {
+            name: "latest.file",
+            default: Some("true"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether a table without a catalog has metadata/latest.metadata.json; ClickHouse cannot read a table that has it",
+        },
+        Setting {
             name: "partition",
             default: Some("keep"),
             form: SettingType::Word(&["keep", "hour", "day", "month", "year"]),

@@ -29,6 +29,8 @@ pub(super) struct Storage {
 pub(super) struct TableStore {
     pub(super) objects: Arc<dyn ObjectStore>,
     pub(super) location: String,
+    /// The setting `sink.latest.file`.
+    pub(super) has_latest_file: bool,
 }
 
 impl Storage {
@@ -91,7 +93,8 @@ impl Storage {
             (StoreConfig { backend, prefix, tls, timeout: TIMEOUT }, self.env.clone());
         let store = self.env.block("open a store", move || keld_object_store::open(&env, &config));
         let objects = store.await.ok_or("internal error while opening a table's storage")??;
-        Ok(TableStore { objects, location: location.to_owned() })
+        let has_latest_file = options.is("latest.file");
+        Ok(TableStore { objects, location: location.to_owned(), has_latest_file })
     }
 }
 

@@ -157,7 +157,7 @@ fn a_stopping_sink_does_not_commit_a_batch_whose_dead_letters_may_be_unwritten()
         let client = Client::lazy(writer.settings.env.clone(), config);
         let mut sink = TableSink::new(client, Arc::clone(&writer.settings));
         let partition = TopicPartition::new("t".parse().expect("a name"), PartitionIndex::new(0));
-        sink.assign(&partition, "id".to_owned(), 1).await.expect("assigned");
+        sink.assign(&partition, "id".to_owned(), 1, "").await.expect("assigned");
         let batch = |offset: i64| Batch {
             partition: partition.clone(),
             items: vec![Item { offset, ..Item::default() }],

@@ -11,8 +11,9 @@ use keld_types::TopicPartition;
 
 use super::catalog::{ATTEMPTS_MAX, Catalog};
 use super::compaction::Compactor;
-use super::rest_catalog::stored_offset;
+use super::directory_commit;
 use super::settings::Settings;
+use crate::sink_positions::{noted_position, position_note};
 
 /// The buffered rows of one partition.
 pub(super) struct PartitionBuffer {
@@ -26,14 +27,53 @@ pub(super) struct PartitionBuffer {
     pub(super) next: i64,
     /// Whether a batch has arrived since the last commit, even one without rows.
     pub(super) is_dirty: bool,
+    /// How many rows at the end of `rows` the next commit leaves out.
+    pub(super) held: usize,
+    /// The offset that the table is known to have stored for the partition.
+    pub(super) stored: i64,
+    /// Whether the table has gone back to `next`, and the consumer has not yet.
+    pub(super) must_rewind: bool,
 }
 
 impl PartitionBuffer {
     /// Returns the partition's next offset to write, as the Iceberg table's properties store it.
     /// Returns 0 if they store none, or if the offset belongs to a deleted topic of the same name.
     fn committed(&self, table: &keld_tables::Table) -> i64 {
-        let stored = table.property(&self.property).and_then(stored_offset);
-        stored.filter(|(topic_id, _)| *topic_id == self.topic_id).map_or(0, |(_, next)| next)
+        noted_position(table.property(&self.property).unwrap_or_default(), &self.topic_id)
+    }
+
+    /// Starts again at the table's offset if the table has lost records that it had.
+    fn detect_restore(&mut self, table: &keld_tables::Table, mode: Mode) {
+        let committed = self.committed(table);
+        // A new append-only table continues where the previous one ended.
+        if committed < self.stored && (committed > 0 || mode == Mode::Upsert) {
+            self.rows.clear();
+            (self.bytes, self.held, self.is_dirty) = (0, 0, false);
+            (self.next, self.must_rewind) = (committed, true);
+        }
+        self.stored = committed;
+    }
+
+    /// The rows that the next commit writes.
+    fn ready(&self) -> &[Arc<Row>] {
+        &self.rows[..self.rows.len() - self.held]
+    }
+
+    /// The first row that the next commit leaves out.
+    pub(super) fn first_held(&self) -> Option<&Row> {
+        self.rows.get(self.ready().len()).map(Arc::as_ref)
+    }
+
+    /// The offset up to which the next commit covers the partition.
+    pub(super) fn ready_end(&self) -> i64 {
+        self.first_held().map_or(self.next, Row::offset)
+    }
+
+    /// Drops the rows that a commit has written.
+    pub(super) fn drop_ready(&mut self) {
+        self.rows = self.rows.split_off(self.ready().len());
+        self.bytes = self.rows.iter().map(|row| row.bytes()).sum();
+        self.is_dirty = !self.rows.is_empty();
     }
 }
 
@@ -42,6 +82,9 @@ pub(super) struct TableWriter {
     settings: Arc<Settings>,
     catalog: Catalog,
     index: RowIndex,
+    /// How many rows this writer has committed without one of their unchanged TOAST values, since
+    /// the source table was last read again.
+    incomplete_rows: usize,
 }
 
 /// The rows that one Iceberg commit writes: plain rows in append mode, or the net changes in upsert
@@ -54,8 +97,10 @@ enum PendingRows {
 impl TableWriter {
     pub(super) async fn open(settings: &Arc<Settings>, topic: &str) -> Result<Self, String> {
         let catalog = Catalog::open(settings, topic, true).await?;
+        directory_commit::remove_unwanted_latest_file(&catalog.store).await?;
+        let index = RowIndex::default();
         let mut writer =
-            Self { settings: Arc::clone(settings), catalog, index: RowIndex::default() };
+            Self { settings: Arc::clone(settings), catalog, index, incomplete_rows: 0 };
         // Report a table that the pipe cannot write before the first record arrives.
         for column in writer.layout().await?.ignored_declarations() {
             tracing::warn!(
@@ -66,6 +111,17 @@ impl TableWriter {
         }
         TableChange::new(&writer.catalog.recent().await?)?;
         Ok(writer)
+    }
+
+    /// A warning for the pipe's status if rows were written without a value.
+    pub(super) fn warning(&self) -> Option<String> {
+        (self.incomplete_rows > 0).then(|| {
+            format!(
+                "{} rows of {} lack an unchanged large value, which their column _other names: set \
+                 REPLICA IDENTITY FULL on the source table, and update those rows",
+                self.incomplete_rows, self.catalog.store.location
+            )
+        })
     }
 
     pub(super) fn evict(&mut self) {
@@ -82,18 +138,27 @@ impl TableWriter {
         &mut self,
         partition: i32,
         topic_id: String,
+        note: &str,
     ) -> Result<PartitionBuffer, String> {
         let property = format!("{}{partition}", self.settings.offset_prefix);
         let mut buffer = PartitionBuffer {
+            stored: noted_position(note, &topic_id),
             topic_id,
             property,
             rows: Vec::new(),
             bytes: 0,
             next: 0,
             is_dirty: false,
+            held: 0,
+            must_rewind: false,
         };
         // A stale offset is too low at worst, and `flush` skips rows that the table has.
-        buffer.next = buffer.committed(&*self.catalog.recent().await?);
+        let mut table = self.catalog.recent().await?;
+        if buffer.committed(&table) < buffer.stored {
+            table = self.catalog.current().await?;
+        }
+        buffer.next = buffer.committed(&table);
+        buffer.detect_restore(&table, self.settings.rules.mode);
         Ok(buffer)
     }
 
@@ -109,7 +174,7 @@ impl TableWriter {
     /// Commits the buffered rows that the table does not have yet.
     pub(super) async fn flush(
         &mut self,
-        buffers: &BTreeMap<TopicPartition, PartitionBuffer>,
+        buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
     ) -> Result<(), String> {
         for _ in 0..ATTEMPTS_MAX {
             if self.try_flush(buffers).await? {
@@ -126,19 +191,18 @@ impl TableWriter {
     /// commit made the written files outdated, so that the caller must try again.
     async fn try_flush(
         &mut self,
-        buffers: &BTreeMap<TopicPartition, PartitionBuffer>,
+        buffers: &mut BTreeMap<TopicPartition, PartitionBuffer>,
     ) -> Result<bool, String> {
         let table = self.catalog.current().await?;
         let (mut partitions, mut offsets) = (Vec::new(), BTreeMap::new());
-        for buffer in buffers.values() {
-            let committed = buffer.committed(&table);
-            let rows = &buffer.rows[buffer.rows.partition_point(|row| row.offset() < committed)..];
+        for buffer in buffers.values_mut() {
+            buffer.detect_restore(&table, self.settings.rules.mode);
+            let rows = buffer.ready();
+            let rows = &rows[rows.partition_point(|row| row.offset() < buffer.stored)..];
             if !rows.is_empty() {
                 partitions.push(rows.to_vec());
-                offsets.insert(
-                    buffer.property.clone(),
-                    format!("{} {}", buffer.topic_id, buffer.next),
-                );
+                let position = position_note(&buffer.topic_id, buffer.ready_end());
+                offsets.insert(buffer.property.clone(), position);
             }
         }
         if partitions.is_empty() {
@@ -168,10 +232,15 @@ impl TableWriter {
                     .map(|()| false);
             }
         };
-        change.properties.extend(offsets);
+        change.properties.extend(offsets.clone());
         let rows = match rows {
             PendingRows::Upsert(set) => PendingRows::Upsert(self.search(set, &change).await?),
             rows @ PendingRows::Append(_) => rows,
+        };
+        let incomplete_rows = match &rows {
+            PendingRows::Upsert(set) if set.completes_snapshot() => set.incomplete_rows(),
+            PendingRows::Upsert(set) => self.incomplete_rows + set.incomplete_rows(),
+            PendingRows::Append(_) => 0,
         };
         let (index, token) = (self.index.clone(), self.settings.token());
         let encode = move || {
@@ -190,7 +259,15 @@ impl TableWriter {
         };
         let (mut change, files) = self.settings.compute(encode).await??;
         self.catalog.store.put_all(files, &mut change.added).await?;
-        self.catalog.commit(change).await
+        if !self.catalog.commit(change).await? {
+            return Ok(false);
+        }
+
+        self.incomplete_rows = incomplete_rows;
+        for buffer in buffers.values_mut().filter(|it| offsets.contains_key(&it.property)) {
+            buffer.stored = buffer.ready_end();
+        }
+        Ok(true)
     }
 
     /// Searches the table's data files for the rows that the change set `set` replaces, and for the

@@ -1,10 +1,10 @@
-//! Describes, creates and checks the target tables of a `postgres` sink.
+//! Describes, creates, alters and checks the target tables of a `postgres` sink.
 
 use std::collections::BTreeMap;
 
 use keld_client::Client;
 use keld_env::Env;
-use keld_pipes::postgres::{Type, identifier, literal, quoted};
+use keld_pipes::postgres::{Column, Type, identifier, literal, quoted};
 use keld_pipes::postgres_upsert::{TargetColumn, Writable, new_table};
 use keld_pipes::{Item, Options};
 
@@ -47,7 +47,13 @@ pub(super) async fn columns(
             (_, "") => Writable::Always,
             _ => Writable::Never,
         };
-        columns.push(TargetColumn { name, of, sql_type: String::new(), writable });
+        columns.push(TargetColumn {
+            name,
+            of,
+            sql_type: String::new(),
+            writable,
+            checked_type: None,
+        });
     }
     let types: Vec<Type> = columns.iter().map(|column| column.of).collect();
     for (column, name) in columns.iter_mut().zip(connection.type_names(&types).await?) {
@@ -56,26 +62,66 @@ pub(super) async fn columns(
     Ok(columns)
 }
 
-/// Sets the precision of each time column in `columns` to that of the same column in the source
-/// table whose changes go to `topic`, if that is known. The precision decides whether the records
-/// hold milliseconds or microseconds.
-pub(super) async fn adopt_source_precision(
-    client: &Client,
-    topic: &str,
-    columns: &mut [TargetColumn],
-) -> Result<(), String> {
-    if !columns.iter().any(|column| column.of.is_temporal()) {
-        return Ok(());
-    }
-    let source = captured_tables::columns(client, topic).await?;
-    for column in columns.iter_mut().filter(|column| column.of.is_temporal()) {
-        if let Some(captured) =
-            source.iter().find(|it| it.name == column.name && it.of.is_temporal())
-        {
+/// Returns the OID of `table` and a text that changes with its columns and its primary key, or
+/// `None` if it does not exist.
+pub(super) async fn version(
+    connection: &mut PgConnection,
+    table: &str,
+) -> Result<Option<(u32, String)>, String> {
+    let query = format!(
+        "SELECT attrelid, concat(string_agg(concat_ws(' ', attname, atttypid, atttypmod, \
+             attidentity, attgenerated), ',' ORDER BY attnum), \
+             (SELECT indkey FROM pg_index WHERE indrelid = attrelid AND indisprimary)) \
+         FROM pg_attribute WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped \
+         GROUP BY attrelid",
+        literal(&quoted(table))
+    );
+    let row = connection.texts(&query).await?.pop();
+    Ok(row.map(|[oid, text]| (oid.parse().unwrap_or_default(), text)))
+}
+
+/// Compares `columns` with those of the `source` table. A time column gets the source's precision,
+/// which decides whether the records hold milliseconds or microseconds.
+pub(super) fn adopt_source_types(columns: &mut [TargetColumn], source: &[Column]) {
+    for column in columns {
+        let Some(captured) = source.iter().find(|it| it.name == column.name) else { continue };
+        column.checked_type = Some(column.of).filter(|of| *of != captured.of);
+        if column.of.is_temporal() && captured.of.is_temporal() {
             column.of = captured.of;
         }
     }
-    Ok(())
+}
+
+/// Returns the statement that adds the `source` table's columns in `items` to `table`, and widens
+/// its `columns` to the source's types, or `None` if there is nothing to do.
+pub(super) async fn alter_statement(
+    connection: &mut PgConnection,
+    table: &str,
+    columns: &[TargetColumn],
+    source: &[Column],
+    items: &[Item],
+) -> Result<Option<String>, String> {
+    let mut actions = Vec::new();
+    let mut types = Vec::new();
+    for wanted in new_table::columns_for(items, source) {
+        let Some(captured) = source.iter().find(|it| it.name == wanted.name) else { continue };
+        let name = identifier(&wanted.name);
+        actions.push(match columns.iter().find(|column| column.name == wanted.name) {
+            None => format!("ADD COLUMN IF NOT EXISTS {name}"),
+            Some(it) if it.writable == Writable::Always && captured.of.is_wider_than(it.of) => {
+                format!("ALTER COLUMN {name} TYPE")
+            }
+            Some(_) => continue,
+        });
+        types.push(wanted.of);
+    }
+    if actions.is_empty() {
+        return Ok(None);
+    }
+
+    let actions = actions.iter().zip(connection.type_names(&types).await?);
+    let actions: Vec<String> = actions.map(|(action, of)| format!("{action} {of}")).collect();
+    Ok(Some(format!("ALTER TABLE {} {}", quoted(table), actions.join(", "))))
 }
 
 /// Returns the statement that creates `table` for `items` of `topic`, or `None` if no item has a row.

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Item;
-use keld_pipes::postgres::Table;
+use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
+use keld_pipes::postgres::{Table, TableShape};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,6 +20,9 @@ const POSITION_KEY: &str = "place";
 /// that still need a snapshot. The WAL position has a separate key. Earlier Keld releases did not
 /// write this one.
 const SOURCE_KEY: &str = "source";
+
+/// The prefix of the keys under which the source stores each table's [`TableShape`], by its name.
+const SHAPE_PREFIX: &str = "shape/";
 
 /// The position in PostgreSQL's WAL up to which changes have been written to topics.
 #[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
@@ -55,6 +59,7 @@ pub(super) struct SourceRecord {
     pub(super) publications: Vec<String>,
     split: u64,
     pending: BTreeSet<u32>,
+    migrated: BTreeSet<u32>,
 }
 
 /// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and
@@ -102,6 +107,10 @@ pub(super) struct Checkpoint<'a> {
     pub(super) split_lsn: u64,
     /// OIDs of tables that still need a snapshot.
     pub(super) pending: BTreeSet<u32>,
+    /// Those of the `pending` tables that need the snapshot only because of a migration.
+    pub(super) migrated: BTreeSet<u32>,
+    /// The shape of each table at the last check for migrations, by its quoted name.
+    pub(super) shapes: BTreeMap<String, TableShape>,
     /// How many times tables have been added to `pending`, the set that needs a snapshot. A
     /// PostgreSQL snapshot is discarded if this count has changed since it was exported.
     pub(super) snapshot_requests: u64,
@@ -117,8 +126,8 @@ pub(super) struct Checkpoint<'a> {
     pub(super) stall_warning: Option<String>,
     /// The stored name and columns of each captured PostgreSQL table, by topic.
     tables: BTreeMap<String, CapturedTable>,
-    /// Updates to the table descriptions in `tables` that are not stored yet. They are committed
-    /// together with the next change records.
+    /// Updates to `tables` and `shapes` that are not stored yet. They are part of the next
+    /// transaction.
     unsaved_tables: Vec<Position>,
 }
 
@@ -134,6 +143,9 @@ impl<'a> Checkpoint<'a> {
             let topic = key.strip_prefix(KEY_PREFIX)?.to_owned();
             Some((topic, CapturedTable::deserialize(table).ok()?))
         };
+        let shape = |(key, shape): (&String, &Value)| {
+            Some((key.strip_prefix(SHAPE_PREFIX)?.to_owned(), TableShape::deserialize(shape).ok()?))
+        };
         Ok(Self {
             ctx,
             positions,
@@ -141,6 +153,8 @@ impl<'a> Checkpoint<'a> {
             claim: source.slot.zip(source.server).map(claim),
             split_lsn: source.split,
             pending: source.pending,
+            migrated: source.migrated,
+            shapes: stored.iter().filter_map(shape).collect(),
             snapshot_requests: 0,
             snapshot_error: String::new(),
             has_snapshot_rows: false,
@@ -155,7 +169,9 @@ impl<'a> Checkpoint<'a> {
     ///
     /// If another table already uses the same topic, appends a hash of the table's name to
     /// `table.topic`. Such collisions happen between non-ASCII names of equal length.
-    pub(super) fn describe_table(&mut self, table: &mut Table) {
+    ///
+    /// Returns whether the topic was in use before.
+    pub(super) fn describe_table(&mut self, table: &mut Table) -> bool {
         let name = Some((table.schema.clone(), table.name.clone()));
         if self.tables.get(&table.topic).is_some_and(|it| it.name.is_some() && it.name != name) {
             let hash = digest::digest(&digest::SHA256, to_value(&name).to_string().as_bytes());
@@ -171,18 +187,68 @@ impl<'a> Checkpoint<'a> {
             );
         }
         let Table { topic, columns, .. } = &*table;
-        if self.tables.get(topic).is_some_and(|it| it.name == name && it.columns == *columns) {
-            return;
+        let known = self.tables.get(topic);
+        if known.is_some_and(|it| it.name == name && it.columns == *columns) {
+            return true;
         }
-        let since_ms = self.ctx.place.env.clock.wall_ms();
-        let captured = CapturedTable { name, columns: columns.clone(), since_ms };
-        self.unsaved_tables.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&captured))));
-        self.tables.insert(topic.clone(), captured);
+
+        let is_known = known.is_some();
+        let captured = CapturedTable {
+            name,
+            columns: columns.clone(),
+            since_ms: self.ctx.place.env.clock.wall_ms(),
+            snapshot: known.map_or(0, |it| it.snapshot),
+            is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
+        };
+        self.store_table(topic, captured);
+        is_known
+    }
+
+    /// Begins a snapshot that replaces the earlier records of `topic`.
+    pub(super) fn begin_repeated_snapshot(&mut self, topic: &str) {
+        if let Some(mut table) = self.tables.remove(topic) {
+            table.snapshot = self.ctx.place.env.clock.wall_ms().max(table.snapshot + 1);
+            // A transform may drop the last row, so a sink must not wait for it.
+            table.is_snapshot_open = self.ctx.pipe.steps.is_empty();
+            self.store_table(topic, table);
+        }
+    }
+
+    /// Writes the last record of a repeated snapshot, which tells sinks that it is complete.
+    pub(super) async fn end_repeated_snapshot(&mut self, last: Item) -> Result<(), String> {
+        if let Some(table) = self.tables.remove(&last.topic) {
+            self.store_table(&last.topic, CapturedTable { is_snapshot_open: false, ..table });
+        }
+        self.write(vec![last]).await
+    }
+
+    fn store_table(&mut self, topic: &str, table: CapturedTable) {
+        self.unsaved_tables.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&table))));
+        self.tables.insert(topic.to_owned(), table);
+    }
+
+    pub(super) fn store_shape(&mut self, name: String, shape: TableShape) {
+        self.unsaved_tables.push((format!("{SHAPE_PREFIX}{name}"), Some(to_value(&shape))));
+        self.shapes.insert(name, shape);
+    }
+
+    /// Adds the header [`SNAPSHOT`] to the records of the tables that have been read again.
+    fn with_snapshot_ids(&self, mut items: Vec<Item>) -> Vec<Item> {
+        for item in &mut items {
+            if let Some(table) = self.tables.get(&item.topic).filter(|table| table.snapshot > 0) {
+                item.headers.push((SNAPSHOT.into(), Some(table.snapshot.to_string().into())));
+                if table.is_snapshot_open {
+                    item.headers.push((SNAPSHOT_CONTINUES.into(), Some("true".into())));
+                }
+            }
+        }
+        items
     }
 
     /// Writes snapshot rows to topics without changing the stored WAL position or other source state.
     pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
         self.has_snapshot_rows = true;
+        let items = self.with_snapshot_ids(items);
         self.positions.write(self.ctx, items, std::mem::take(&mut self.unsaved_tables)).await
     }
 
@@ -195,6 +261,7 @@ impl<'a> Checkpoint<'a> {
         self.position = Some(position);
         let mut entries = std::mem::take(&mut self.unsaved_tables);
         entries.push(self.position_entry());
+        let items = self.with_snapshot_ids(items);
         self.positions.write(self.ctx, items, entries).await
     }
 
@@ -212,14 +279,17 @@ impl<'a> Checkpoint<'a> {
             publications: self.claim.iter().flat_map(|it| it.publications.clone()).collect(),
             split: self.split_lsn,
             pending: self.pending.clone(),
+            migrated: self.migrated.clone(),
         });
-        let entries = vec![self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))];
+        let mut entries = std::mem::take(&mut self.unsaved_tables);
+        entries.extend([self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))]);
         self.positions.write(self.ctx, Vec::new(), entries).await
     }
 
     /// Discards the stored WAL position, so that the source takes a new snapshot of all tables.
     pub(super) async fn reset(&mut self, reason: &str) -> Result<(), String> {
         (self.split_lsn, self.pending) = (0, BTreeSet::new());
+        self.migrated.clear();
         if self.position.take().is_none() {
             return Ok(());
         }
@@ -239,8 +309,23 @@ impl<'a> Checkpoint<'a> {
         if self.position.is_none() || oids.is_empty() {
             return Ok(());
         }
+        self.migrated.retain(|oid| !oids.contains(oid));
         self.pending.extend(oids);
         self.snapshot_requests += 1;
         self.save().await
+    }
+
+    /// Marks the table `oid` as needing a snapshot, while its changes continue to be written. The
+    /// caller must [`save`](Self::save).
+    pub(super) fn request_migration_snapshot(&mut self, oid: u32) {
+        if self.pending.insert(oid) {
+            self.migrated.insert(oid);
+        }
+        self.snapshot_requests += 1;
+    }
+
+    /// Whether the inserts and updates of the table `oid` are left to its pending snapshot.
+    pub(super) fn omits_upserts(&self, oid: u32) -> bool {
+        self.pending.contains(&oid) && !self.migrated.contains(&oid)
     }
 }

@@ -208,7 +208,9 @@ impl Publications {
 
     /// Adds a warning that the pipe's status shows until the pipe restarts.
     pub(super) fn note(&mut self, warning: String) {
-        self.notes.push(warning);
+        if !self.notes.contains(&warning) {
+            self.notes.push(warning);
+        }
     }
 
     /// Updates the pipe's PostgreSQL publications to match the database's current tables, and warns

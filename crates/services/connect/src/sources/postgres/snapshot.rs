@@ -130,6 +130,9 @@ impl SnapshotReader<'_> {
         keys: &[String],
     ) -> Result<(), String> {
         let (mut items, mut bytes) = (Vec::new(), 0);
+        let mut is_repeated = false;
+        // The newest row is held back until it is known whether it is the last.
+        let mut newest = None;
         loop {
             match reader.next_row().await? {
                 Row::Columns(columns) => {
@@ -139,7 +142,10 @@ impl SnapshotReader<'_> {
                         of,
                     };
                     table.columns = columns.into_iter().map(column).collect();
-                    checkpoint.describe_table(&mut table);
+                    is_repeated = checkpoint.describe_table(&mut table);
+                    if is_repeated {
+                        checkpoint.begin_repeated_snapshot(&table.topic);
+                    }
                 }
                 Row::Oversized(values, size) => {
                     let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
@@ -148,16 +154,26 @@ impl SnapshotReader<'_> {
                 Row::Values(row) => {
                     bytes += row.iter().flatten().map(String::len).sum::<usize>();
                     let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
-                    items.push(self.changes.row(&table, row, now_ms));
+                    items.extend(newest.replace(self.changes.row(&table, row, now_ms)));
                 }
-                Row::End if items.is_empty() => return Ok(()),
-                Row::End => return checkpoint.write(items).await,
+                Row::End => break,
             }
             if items.len() >= ITEMS_MAX || bytes >= BYTES_MAX {
                 checkpoint.write(std::mem::take(&mut items)).await?;
                 bytes = 0;
             }
         }
+
+        items.extend(newest.take_if(|_| !is_repeated));
+        if !items.is_empty() {
+            checkpoint.write(items).await?;
+        }
+        if !is_repeated {
+            return Ok(());
+        }
+        let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
+        let last = newest.unwrap_or_else(|| self.changes.empty_snapshot(&table, now_ms));
+        checkpoint.end_repeated_snapshot(last).await
     }
 }
 

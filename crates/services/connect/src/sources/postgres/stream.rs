@@ -170,8 +170,9 @@ impl Session<'_> {
                             received += 1;
                             // The pending snapshot has the row, unless an uncaptured `DELETE` removed it.
                             // Of a key change, only the plain deletion of the old key remains.
-                            let pending = &self.checkpoint.pending;
-                            if upserted_table(change).is_some_and(|oid| pending.contains(&oid)) {
+                            let checkpoint = &self.checkpoint;
+                            if upserted_table(change).is_some_and(|it| checkpoint.omits_upserts(it))
+                            {
                                 new.pop();
                                 new.iter_mut().for_each(|item| item.headers.clear());
                             }
@@ -238,6 +239,7 @@ impl Session<'_> {
                 });
                 let wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
                 self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
+                self.detect_migrations().await?;
                 drop(wait);
                 let now = clock.monotonic();
                 tick = now + ((now - began) * TICK_FACTOR).clamp(TICK_MIN, TICK_MAX);

@@ -1,0 +1,106 @@
+//! Writes the records of a batch, and finds those that the database rejects.
+
+use keld_pipes::Item;
+use keld_pipes::postgres::literal;
+use keld_pipes::postgres_upsert::{TargetTable, UpsertError};
+
+use crate::connector_traits::WriteOutcome;
+use crate::postgres::{PgConnection, is_data_error, sqlstate};
+
+pub(super) const FOREIGN_KEY_VIOLATION: &str = "23503";
+pub(super) const UNIQUE_VIOLATION: &str = "23505";
+
+/// Which records may wait for other records instead of being rejected.
+#[derive(Clone, Copy)]
+pub(super) struct Deferral {
+    /// Whether the partition has any of `sink.foreign.key.wait.ms` left.
+    pub(super) is_allowed: bool,
+    /// Whether the sink deletes the rows that a repeated snapshot lacks.
+    pub(super) deletes_stale_rows: bool,
+}
+
+impl Deferral {
+    /// Whether a record that PostgreSQL rejects for `reason` may succeed later: it lacks a parent
+    /// row, or it may collide with a row that is about to be deleted.
+    async fn applies(
+        self,
+        connection: &mut PgConnection,
+        target: &TargetTable,
+        reason: &str,
+    ) -> Result<bool, String> {
+        match sqlstate(reason) {
+            FOREIGN_KEY_VIOLATION => Ok(self.is_allowed),
+            UNIQUE_VIOLATION if self.is_allowed && target.has_marks => {
+                let query = format!(
+                    "SELECT EXISTS (SELECT FROM keld_stale_rows WHERE owner = {} AND (is_due OR {}))",
+                    literal(&target.owner),
+                    self.deletes_stale_rows
+                );
+                Ok(connection.value(&query).await? == "t")
+            }
+            _ => Ok(false),
+        }
+    }
+}
+
+/// Writes records to PostgreSQL, and returns those that the database rejects, which it finds by
+/// bisecting the batch. It stops at the first record that `deferral` lets wait. The inner error
+/// says why the table must be altered.
+pub(super) async fn insert(
+    connection: &mut PgConnection,
+    target: &TargetTable,
+    items: &[Item],
+    deferral: Deferral,
+) -> Result<Result<WriteOutcome, String>, String> {
+    let mut refused: Vec<(usize, String)> = Vec::new();
+    // A stack of the ranges that remain to be written.
+    let mut left = vec![(0, items)];
+    while let Some((place, items)) = left.pop() {
+        if items.is_empty() {
+            continue;
+        }
+        let reason = match target.sql(items) {
+            Ok(statements) => {
+                connection.rows("SAVEPOINT batch").await?;
+                // Deferrable constraints are checked once, after the last statement. A check at the
+                // commit would not show which row violates them.
+                let sql = format!(
+                    "SET CONSTRAINTS ALL DEFERRED; {}; SET CONSTRAINTS ALL IMMEDIATE",
+                    statements.join("; ")
+                );
+                match connection.attempt(&sql).await? {
+                    Ok(()) => {
+                        connection.rows("RELEASE batch").await?;
+                        continue;
+                    }
+                    Err(reason) if !is_data_error(&reason) => return Err(reason),
+                    Err(reason) => {
+                        connection.rows("ROLLBACK TO batch").await?;
+                        reason
+                    }
+                }
+            }
+            Err(UpsertError::Table(reason)) => return Ok(Err(reason)),
+            Err(UpsertError::Item(wrong, reason)) => {
+                refused.push((place + wrong, reason));
+                let (before, rest) = items.split_at(wrong);
+                left.push((place + wrong + 1, rest.get(1..).unwrap_or_default()));
+                left.push((place, before));
+                continue;
+            }
+        };
+        if let [_] = items {
+            if deferral.applies(connection, target, &reason).await? {
+                refused.retain(|(index, _)| *index < place);
+                let deferred = Some((place, reason));
+                return Ok(Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() }));
+            }
+            refused.push((place, reason));
+            continue;
+        }
+        let (first, second) = items.split_at(items.len() / 2);
+        left.push((place + first.len(), second));
+        left.push((place, first));
+    }
+    Ok(Ok(WriteOutcome { refused, ..WriteOutcome::default() }))
+}

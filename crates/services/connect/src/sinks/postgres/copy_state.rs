@@ -1,0 +1,191 @@
+//! The state of a table that copies a table of another database.
+//!
+//! It is the row of `keld_offsets` with the partition −1, so it needs no further privilege, and is
+//! restored together with the table. Its row lock orders the writers of one copy, and the deletes
+//! of a parent table against the writes of its children.
+
+use keld_pipes::Item;
+use keld_pipes::change_event::SnapshotMark;
+use keld_pipes::postgres::{literal, quoted};
+use keld_pipes::postgres_upsert::{Referrer, TargetTable, source_key};
+use serde::{Deserialize, Serialize};
+
+use crate::postgres::PgConnection;
+use crate::source_offsets::to_value;
+
+/// The content of the column `refused` in the row with the partition −1.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CopyState {
+    /// The OID of the target table.
+    pub(super) table: u32,
+    /// The key columns of the source table. Without any, its deletes may not be captured.
+    key: Vec<String>,
+    /// The ID of the newest repeated snapshot, or 0.
+    pub(super) snapshot: i64,
+    /// Whether the rows that this snapshot has not written so far count as deleted.
+    pub(super) is_complete: bool,
+    /// Whether the copy has ever used `keld_stale_rows`.
+    pub(super) has_marks: bool,
+}
+
+/// A [`CopyState`] that the open transaction has locked.
+pub(super) struct LockedCopy {
+    pub(super) state: CopyState,
+    stored: CopyState,
+    /// The SQL condition that selects the state's row.
+    row: String,
+    pub(super) referrers: Vec<Referrer>,
+}
+
+/// Whether `items` are change events, judged by the first that has a value.
+pub(super) fn are_changes(items: &[Item]) -> bool {
+    items.iter().any(|item| SnapshotMark::of(&item.headers).id > 0) || first_key(items).is_some()
+}
+
+fn first_key(items: &[Item]) -> Option<Vec<String>> {
+    // A batch may start with a tombstone and a `TRUNCATE`.
+    items.iter().take(3).find_map(source_key)
+}
+
+impl LockedCopy {
+    /// Locks the state of the copy of `topic` in the table `oid`, and those of the copies that refer
+    /// to it. Creates the state if `items` are change events, and otherwise may return `None`.
+    pub(super) async fn lock(
+        connection: &mut PgConnection,
+        (pipe, topic): (&str, &str),
+        oid: u32,
+        items: &[Item],
+    ) -> Result<Option<Self>, String> {
+        let (pipe, topic) = (literal(pipe), literal(topic));
+        let row = format!("pipe = {pipe} AND topic = {topic} AND part = -1");
+        if connection.rows(&format!("SELECT 1 FROM keld_offsets WHERE {row}")).await?.is_empty() {
+            if !are_changes(items) {
+                return Ok(None);
+            }
+            let key = first_key(items).unwrap_or_default();
+            let state = to_value(&CopyState { table: oid, key, ..CopyState::default() });
+            let insert = format!(
+                "INSERT INTO keld_offsets VALUES ({pipe}, {topic}, -1, '', 0, {}) ON CONFLICT DO NOTHING",
+                literal(&state.to_string())
+            );
+            connection.rows(&insert).await?;
+        }
+
+        // All writers lock in the same order, so they cannot deadlock.
+        let lock = format!(
+            "SELECT {row}, refused FROM keld_offsets WHERE part = -1 AND ({row} \
+             OR (refused::json ->> 'table')::oid IN (\
+                 SELECT conrelid FROM pg_constraint WHERE contype = 'f' AND confrelid = {oid})) \
+             ORDER BY pipe, topic FOR UPDATE"
+        );
+        let mut stored = CopyState::default();
+        let mut copies = Vec::new();
+        for [is_own, text] in connection.texts(&lock).await? {
+            let state: CopyState = serde_json::from_str(&text).unwrap_or_default();
+            copies.extend((!state.key.is_empty()).then_some(state.table));
+            if is_own == "t" {
+                stored = state;
+            }
+        }
+
+        let mut state = CopyState { table: oid, ..stored.clone() };
+        if state.key.is_empty() {
+            state.key = first_key(items).unwrap_or_default();
+        }
+        let referrers = referrers(connection, oid, &copies).await?;
+        Ok(Some(Self { state, stored, row, referrers }))
+    }
+
+    /// Notes the progress of a repeated snapshot in `items`. Returns the SQL to run first if they
+    /// start one. Fails if the table cannot follow it.
+    pub(super) async fn follow_snapshot(
+        &mut self,
+        connection: &mut PgConnection,
+        target: &TargetTable,
+        items: &[Item],
+        deletes_stale_rows: bool,
+    ) -> Result<Option<String>, String> {
+        let marks: Vec<_> = items.iter().map(|item| SnapshotMark::of(&item.headers)).collect();
+        let newest = marks.iter().map(|mark| mark.id).max().unwrap_or(0);
+        let is_new = newest > self.state.snapshot;
+        if is_new {
+            (self.state.snapshot, self.state.is_complete) = (newest, false);
+        }
+        let id = self.state.snapshot;
+        self.state.is_complete |= id > 0 && marks.iter().any(|it| it.id == id && it.is_complete);
+        if !is_new {
+            return Ok(None);
+        }
+
+        let name = &target.name;
+        let start = marks.partition_point(|mark| mark.id < newest);
+        if let Some(key) = first_key(&items[start..]) {
+            // Rows that differ only in a new key column would overwrite each other.
+            let is_covered = key.iter().all(|column| target.keys.contains(column));
+            if key != self.state.key && !is_covered && !target.keys.is_empty() {
+                return Err(format!(
+                    "the source of table {name} has the new key ({}): make that its primary key",
+                    key.join(", ")
+                ));
+            }
+            self.state.key = key;
+        }
+
+        if !target.keys.is_empty() {
+            self.state.has_marks = true;
+            return Ok(Some(target.mark_all()));
+        }
+        // A table that drops the source's key is a log of its changes.
+        if !self.state.key.is_empty() {
+            return Ok(None);
+        }
+        if deletes_stale_rows {
+            return Ok(Some(target.delete_all()));
+        }
+        if connection.rows(&format!("SELECT 1 FROM {} LIMIT 1", quoted(name))).await?.is_empty() {
+            return Ok(None);
+        }
+        Err(format!(
+            "the source of table {name} was read again, and without a primary key its rows would \
+             be doubled: empty the table, or set sink.truncate=true"
+        ))
+    }
+
+    /// Stores the state if it has changed.
+    pub(super) async fn save(&self, connection: &mut PgConnection) -> Result<(), String> {
+        if self.state == self.stored {
+            return Ok(());
+        }
+        let state = literal(&to_value(&self.state).to_string());
+        let update = format!("UPDATE keld_offsets SET refused = {state} WHERE {}", self.row);
+        connection.rows(&update).await.map(drop)
+    }
+}
+
+/// The foreign keys that a delete in the table `oid` waits for: those of the tables `copies`, and
+/// those that would reject it. Returns none if no copy refers to the table.
+async fn referrers(
+    connection: &mut PgConnection,
+    oid: u32,
+    copies: &[u32],
+) -> Result<Vec<Referrer>, String> {
+    let copies: Vec<String> = copies.iter().map(u32::to_string).collect();
+    let query = format!(
+        "SELECT k.conrelid = ANY ('{{{copies}}}'::oid[]), k.conrelid::regclass, (\
+             SELECT string_agg(format('c.%I = t.%I', c.attname, t.attname), ' AND ') \
+             FROM unnest(k.conkey, k.confkey) u (child, parent) \
+             JOIN pg_attribute c ON c.attrelid = k.conrelid AND c.attnum = u.child \
+             JOIN pg_attribute t ON t.attrelid = k.confrelid AND t.attnum = u.parent) \
+         FROM pg_constraint k WHERE k.contype = 'f' AND k.confrelid = {oid} \
+         AND (k.conrelid = ANY ('{{{copies}}}'::oid[]) OR k.confdeltype IN ('a', 'r')) \
+         AND has_table_privilege(k.conrelid, 'SELECT')",
+        copies = copies.join(",")
+    );
+
+    let mut keys = connection.texts(&query).await?;
+    if keys.iter().all(|[is_copy, _, _]| is_copy != "t") {
+        keys.clear();
+    }
+    Ok(keys.into_iter().map(|[_, table, condition]| Referrer { table, condition }).collect())
+}

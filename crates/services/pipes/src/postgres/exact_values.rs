@@ -1,0 +1,181 @@
+//! Keeps values exact on their way into a PostgreSQL column: converts Avro's logical types, finds
+//! values that a column would round, and widens columns.
+
+use bigdecimal::BigDecimal;
+use keld_types::base64;
+use serde_json::Value;
+
+use super::date_conversion::{self, DAY_US};
+use super::types::{
+    ARRAYS, BIGINT, BYTES, DATE, DOUBLE, INTEGER, NUMERIC, REAL, SMALLINT, TEXT, TIME, TIMESTAMP,
+    TIMESTAMP_WITH_ZONE, Type, UUID,
+};
+use crate::logical_types::{LogicalType, avro_bytes, decimal_text};
+
+const VARCHAR: u32 = 1043;
+
+/// The number of fractional digits of a time without a declared precision.
+const TIME_DIGITS_MAX: i32 = 6;
+
+impl Type {
+    /// Whether this is a date, a time or a timestamp, with or without a time zone.
+    pub(crate) fn is_time(self) -> bool {
+        self.is_temporal() || self.id == TIMESTAMP_WITH_ZONE
+    }
+
+    /// The type of a new column for `value`, which has the type `logical` or is an array of it.
+    pub(crate) fn of_logical(logical: LogicalType, value: &Value) -> Self {
+        let id = match logical {
+            LogicalType::Date => DATE,
+            LogicalType::Time(_) => TIME,
+            LogicalType::Timestamp(_) => TIMESTAMP_WITH_ZONE,
+            LogicalType::LocalTimestamp(_) => TIMESTAMP,
+            LogicalType::Decimal(_) | LogicalType::VariableScaleDecimal => NUMERIC,
+            LogicalType::Bytes => BYTES,
+        };
+        let array = ARRAYS.iter().find(|(element, _)| value.is_array() && *element == id);
+        Self::of(array.map_or(id, |(_, array)| *array))
+    }
+
+    /// Converts a decoded Avro value to the form that [`Self::cell`] expects for this column type.
+    /// Returns `None` if the column takes the value as it is, such as a timestamp in a `bigint`.
+    pub(crate) fn convert_logical(self, logical: LogicalType, value: &Value) -> Option<Value> {
+        if let Value::Array(items) = value {
+            let element = ARRAYS.iter().find(|(_, array)| *array == self.id);
+            let element = element.map_or(self, |(id, _)| Self::of(*id));
+            let convert = |item| element.convert_logical(logical, item);
+            return Some(
+                items.iter().map(|it| convert(it).unwrap_or_else(|| it.clone())).collect(),
+            );
+        }
+
+        let text = match logical {
+            LogicalType::Bytes | LogicalType::Decimal(_) if self.id == BYTES => {
+                base64::encode(&avro_bytes(value)?)
+            }
+            LogicalType::Bytes if self.id == UUID => {
+                format!("{:032x}", u128::from_be_bytes(avro_bytes(value)?.try_into().ok()?))
+            }
+            LogicalType::Bytes => return None,
+            LogicalType::Decimal(scale) => decimal_text(&avro_bytes(value)?, scale)?,
+            LogicalType::VariableScaleDecimal => {
+                decimal_text(&avro_bytes(&value["value"])?, value["scale"].as_i64()?)?
+            }
+            _ if !self.is_time() => return None,
+            LogicalType::Date => return Self::of(DATE).cell(value),
+            LogicalType::Time(unit) => {
+                return Self::of(TIME).cell(&unit.microseconds(value.as_i64()?)?.into());
+            }
+            LogicalType::Timestamp(unit) | LogicalType::LocalTimestamp(unit) => {
+                // Only Debezium's numbers for infinity overflow.
+                let us = unit.microseconds(value.as_i64()?).unwrap_or(value.as_i64()?);
+                return Self::of(TIMESTAMP).cell(&us.into());
+            }
+        };
+        Some(text.into())
+    }
+
+    /// Converts Protobuf's `Timestamp` message to text, if this is a column for times.
+    pub(crate) fn convert_protobuf_time(self, value: &Value) -> Option<Value> {
+        value.as_object().filter(|fields| self.is_time() && fields.len() == 2)?;
+        let us = value["seconds"].as_i64()?.checked_mul(1_000_000)?;
+        let us = us.checked_add(value["nanos"].as_i64()? / 1000)?;
+        let time = format!(" {}", date_conversion::format_time(us.rem_euclid(DAY_US))?);
+        date_conversion::format_date(us.div_euclid(DAY_US), &time).map(Value::from)
+    }
+
+    /// Whether PostgreSQL would round `cell`, a result of [`Self::cell`], to store it in this type.
+    pub(crate) fn rounds(self, cell: &Value) -> bool {
+        let text = cell.as_str().or_else(|| cell.as_number().map(|it| it.as_str()));
+        let text = text.unwrap_or_default();
+        match self.id {
+            NUMERIC => self.precision_and_scale().is_some_and(|(_, scale)| {
+                let number = text.parse::<BigDecimal>();
+                number.is_ok_and(|it| it.normalized().fractional_digit_count() > scale)
+            }),
+            REAL => {
+                let stored = text.parse::<f32>().ok().filter(|it| it.is_finite());
+                stored.is_some_and(|it| it.to_string().parse::<f64>().ok() != text.parse().ok())
+            }
+            TIME | TIMESTAMP | TIMESTAMP_WITH_ZONE => {
+                let fraction = text.split_once('.').map_or("", |(_, fraction)| fraction);
+                let kept = usize::try_from(self.time_digits()).unwrap_or_default();
+                fraction.bytes().take_while(u8::is_ascii_digit).skip(kept).any(|it| it != b'0')
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether this type differs from `other`, and holds all of its values unchanged.
+    pub fn is_wider_than(self, other: Self) -> bool {
+        match (other.id, self.id) {
+            _ if self == other => false,
+            (SMALLINT, INTEGER | BIGINT) | (INTEGER, BIGINT) | (REAL, DOUBLE) => true,
+            (VARCHAR, TEXT) => true,
+            (SMALLINT | INTEGER | BIGINT | NUMERIC, NUMERIC) if self.modifier < 0 => true,
+            (NUMERIC, NUMERIC) => {
+                let sizes = self.precision_and_scale().zip(other.precision_and_scale());
+                sizes.is_some_and(|(new, old)| new.1 >= old.1 && new.0 - new.1 >= old.0 - old.1)
+            }
+            (VARCHAR, VARCHAR) => {
+                other.modifier >= 0 && (self.modifier < 0 || self.modifier > other.modifier)
+            }
+            (TIME | TIMESTAMP | TIMESTAMP_WITH_ZONE, id) if id == other.id => {
+                self.time_digits() > other.time_digits()
+            }
+            _ => false,
+        }
+    }
+
+    fn time_digits(self) -> i32 {
+        if self.modifier < 0 { TIME_DIGITS_MAX } else { self.modifier }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::logical_types::TimeUnit;
+
+    const NUMERIC_10_2: Type = Type { id: NUMERIC, modifier: 655_366 };
+
+    #[test]
+    fn a_logical_type_is_converted_only_for_a_column_that_needs_it() {
+        let millis = LogicalType::Timestamp(TimeUnit::Millis);
+        for (id, logical, value, expected) in [
+            (TIMESTAMP, millis, json!(1500), Some(json!("1970-01-01 00:00:01.500"))),
+            (BIGINT, millis, json!(1500), None),
+            (1115, millis, json!([0, null]), Some(json!(["1970-01-01 00:00:00.000", null]))),
+            (NUMERIC, LogicalType::Decimal(2), json!("\u{ff}\0"), Some(json!("-2.56"))),
+            (BYTES, LogicalType::Bytes, json!("h\u{ff}"), Some(json!("aP8="))),
+            (TEXT, LogicalType::Bytes, json!("hi"), None),
+        ] {
+            assert_eq!(Type::of(id).convert_logical(logical, &value), expected, "{id} {value}");
+        }
+    }
+
+    #[test]
+    fn only_significant_digits_count_as_rounded() {
+        let millis = Type { id: TIMESTAMP, modifier: 3 };
+        for (of, exact, rounded) in [
+            (NUMERIC_10_2, json!("1.2300"), json!("1.2345")),
+            (NUMERIC_10_2, json!("NaN"), json!(0.001)),
+            (Type::of(REAL), json!(0.1), json!(0.123_456_789_012)),
+            (millis, json!("2026-01-01 00:00:00.123000"), json!("2026-01-01 00:00:00.123400")),
+        ] {
+            assert!(!of.rounds(&exact) && of.rounds(&rounded), "{of:?}");
+        }
+    }
+
+    #[test]
+    fn a_wider_type_loses_no_digit_on_either_side() {
+        let numeric =
+            |precision: i32, scale| Type { id: NUMERIC, modifier: (precision << 16) + scale + 4 };
+        assert!(numeric(12, 4).is_wider_than(NUMERIC_10_2));
+        assert!(!numeric(10, 4).is_wider_than(NUMERIC_10_2));
+        assert!(!NUMERIC_10_2.is_wider_than(Type::of(NUMERIC)));
+        assert!(!Type::of(INTEGER).is_wider_than(Type::of(BIGINT)));
+    }
+}

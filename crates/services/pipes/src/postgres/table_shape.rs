@@ -1,0 +1,94 @@
+//! Detects the migrations that change a table's rows without a change event.
+
+use serde::{Deserialize, Serialize};
+
+use super::Type;
+
+/// What PostgreSQL's catalogs say about a table at one time.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TableShape {
+    /// The table's OID.
+    pub oid: u32,
+    /// The table's `relfilenode`, which changes whenever its rows are rewritten.
+    pub file: u32,
+    /// The columns, in order.
+    pub columns: Vec<ColumnShape>,
+}
+
+/// A row of `pg_attribute`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ColumnShape {
+    /// The column's `attnum`, which a rename keeps.
+    pub number: i16,
+    /// The column's name.
+    pub name: String,
+    /// The column's type.
+    #[serde(rename = "type")]
+    pub of: Type,
+    /// The `xmin` of the catalog row, which every `ALTER` of the column changes.
+    pub version: u32,
+    /// Whether the rows from before the column was added have a value for it.
+    pub has_default: bool,
+    /// Whether the column is part of the record key.
+    pub is_key: bool,
+}
+
+/// Why a table's topic no longer describes its rows.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Migration {
+    /// Another table has taken the name, or the table has a new one.
+    #[error("the table was replaced or renamed")]
+    Replaced,
+    /// The column with this name is gone.
+    #[error("column {0} was renamed or dropped")]
+    ColumnRemoved(String),
+    /// The column with this name is new, and existing rows have a value for it.
+    #[error("column {0} was added with a default")]
+    ColumnFilled(String),
+    /// The values of the column with this name, or their encoding in records, may have changed.
+    #[error("the type or the values of column {0} were changed")]
+    ColumnConverted(String),
+    /// Records have other key columns than before.
+    #[error("the key was changed")]
+    KeyChanged,
+}
+
+impl TableShape {
+    /// The migration since `old` after which the table must be read again, if there was one.
+    pub fn migration_since(&self, old: &Self) -> Option<Migration> {
+        if self.oid != old.oid {
+            return Some(Migration::Replaced);
+        }
+        if let Some(gone) = old.columns.iter().find(|it| self.column(it).is_none()) {
+            return Some(Migration::ColumnRemoved(gone.name.clone()));
+        }
+
+        // `TRUNCATE`, `CLUSTER` and `VACUUM FULL` also rewrite a table, but alter no column.
+        let is_rewritten = self.file != old.file;
+        for column in &self.columns {
+            let name = || column.name.clone();
+            let Some(before) = old.column(column) else {
+                if column.has_default || is_rewritten {
+                    return Some(Migration::ColumnFilled(name()));
+                }
+                continue;
+            };
+            // The precision of a time decides its unit in records.
+            let has_new_unit = column.of != before.of && before.of.is_time();
+            if has_new_unit || is_rewritten && column.version != before.version {
+                return Some(Migration::ColumnConverted(name()));
+            }
+        }
+
+        let has_new_key = self.key().next().is_some() && self.key().ne(old.key());
+        has_new_key.then_some(Migration::KeyChanged)
+    }
+
+    fn column(&self, like: &ColumnShape) -> Option<&ColumnShape> {
+        self.columns.iter().find(|it| it.number == like.number && it.name == like.name)
+    }
+
+    fn key(&self) -> impl Iterator<Item = i16> {
+        self.columns.iter().filter(|column| column.is_key).map(|column| column.number)
+    }
+}
