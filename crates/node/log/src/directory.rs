@@ -7,6 +7,7 @@
 //! - The clean shutdown marker is removed before anything is written.
 //! - After a failed write or sync, it stays offline until the process exits.
 
+mod purge;
 mod undelete;
 
 pub use undelete::UndeleteLog;

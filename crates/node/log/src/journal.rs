@@ -13,6 +13,7 @@
 //! Invariant: a record is overwritten or removed only after the segments that it covers are synced.
 
 pub(crate) mod entry;
+mod erase;
 pub(crate) mod file;
 pub(crate) mod lease;
 mod record;

@@ -144,6 +144,7 @@ impl Maintenance {
     fn purge(self: &Arc<Self>, is_purging: &Arc<AtomicBool>) {
         let (logs, config) = (&self.parts.logs, self.parts.node_context.config());
         let may_release = logs.keeps_deleted_topics()
+            || logs.has_new_purge(&config)
             || (!config.topics.purged_ids.is_empty() && logs.has_pending_deletions());
         if !(may_release || logs.has_due_deletions()) || is_purging.swap(true, Ordering::AcqRel) {
             return;

@@ -5,7 +5,7 @@
 //! directory that exists is complete. All methods that take the lock on the kept topics block.
 
 use super::LogDirectories;
-use super::undelete_state::KeptTopic;
+use super::undelete_state::{JournalPurge, KeptTopic};
 use keld_config::NodeConfig;
 use keld_diagnostics::{DeletedTopic, DeletedTopics, GraceStatus, KeptReplica};
 use keld_log::{DirectoryKind, LogError, PartitionDirectory, PartitionLog, UndeleteLog};
@@ -64,6 +64,15 @@ fn describe_replica(log: &PartitionLog) -> (i32, KeptReplica) {
 impl LogDirectories {
     fn kept(&self) -> MutexGuard<'_, BTreeMap<TopicId, KeptTopic>> {
         self.kept.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn last_purge(&self) -> MutexGuard<'_, JournalPurge> {
+        self.kept.last_purge.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether a topic was purged after the journals were last erased. Does not block.
+    pub(crate) fn has_new_purge(&self, config: &NodeConfig) -> bool {
+        self.last_purge().ids != config.topics.purged_ids
     }
 
     /// Whether this broker keeps any deleted topic on disk for undelete. Does not block.
@@ -263,10 +272,12 @@ impl LogDirectories {
         for id in over.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.erase(&mut kept, id);
         }
+        let mut has_purged_replica = false;
         if !purged.is_empty() {
             let mut state = self.state();
             let advance = |(due_ms, index, directory): (i64, usize, PartitionDirectory)| {
                 let is_purged = topic_of(&directory).is_some_and(|id| purged.contains(&id));
+                has_purged_replica |= is_purged;
                 (if is_purged { due_ms.min(now_ms) } else { due_ms }, index, directory)
             };
             let pending = std::mem::take(&mut state.pending_deletion);
@@ -279,6 +290,25 @@ impl LogDirectories {
                 self.make_room(&mut kept, index, reserve);
             }
         }
+        drop(kept);
+
+        // A replica can take records after its id is listed, until the deletion is applied. And a
+        // journal can hold records of a replica whose directory is long gone.
+        if has_purged_replica || self.has_new_purge(config) {
+            self.erase_journals(config);
+        }
+    }
+
+    fn erase_journals(&self, config: &NodeConfig) {
+        let mut has_failed = false;
+        for directory in self.dirs.iter().filter_map(|dir| dir.directory.as_ref()) {
+            if let Err(error) = directory.erase_journal() {
+                let dir = directory.path().display();
+                tracing::error!(%dir, %error, "cannot erase purged records from the journal");
+                has_failed = true;
+            }
+        }
+        *self.last_purge() = JournalPurge { ids: config.topics.purged_ids.clone(), has_failed };
     }
 
     /// Erases the deleted topics that are kept for undelete in log directory `index`, oldest first,
@@ -355,12 +385,16 @@ impl LogDirectories {
             return DeletedTopics { broker, topics: kept.values().map(summary).collect() };
         };
         let id = parse_id(only).unwrap_or_default();
+        let last_purge = self.last_purge();
+        let is_erased = !last_purge.has_failed && last_purge.ids.iter().any(|it| it == only);
+        drop(last_purge);
+
         let state = self.state();
         let pending = state
             .pending_deletion
             .iter()
             .filter(|(_, _, it)| it.kind == DirectoryKind::Delete && topic_of(it) == Some(id));
-        broker.removing = pending.count();
+        broker.removing = pending.count() + usize::from(!is_erased);
         DeletedTopics {
             broker,
             topics: kept.get(&id).map(|it| it.record.clone()).into_iter().collect(),

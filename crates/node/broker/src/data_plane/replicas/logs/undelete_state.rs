@@ -13,6 +13,17 @@ pub(super) struct KeptTopics {
     pub(super) topics: Mutex<BTreeMap<TopicId, KeptTopic>>,
     /// Whether `topics` has an entry. Read without the lock, which is held during I/O.
     pub(super) has_any: AtomicBool,
+    /// Never locked during I/O.
+    pub(super) last_purge: Mutex<JournalPurge>,
+}
+
+/// The last time that the journals were erased for a purge.
+#[derive(Debug, Default)]
+pub(super) struct JournalPurge {
+    /// The value of `keld.topic.purged.ids` at that time.
+    pub(super) ids: Vec<String>,
+    /// Whether a journal could not be erased. It is removed at the next start.
+    pub(super) has_failed: bool,
 }
 
 /// A deleted topic and its local replicas, which are kept on disk so that it can be undeleted.
