@@ -123,10 +123,12 @@ pub struct TopicProblem {
 /// The kind of a [`TopicProblem`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProblemKind {
-    /// The cluster link cannot create the mirror topic, because a writable local topic already has
-    /// its name. This is the case after a promotion. A failback can turn the local topic into a
-    /// mirror.
+    /// The topic was promoted or failed over, so it is no longer mirrored. A failback can turn it
+    /// into a mirror again.
     Taken,
+    /// A writable local topic that was not promoted from this source has the mirror's name, so the
+    /// source's records are missing here. A failback can turn a related topic into a mirror.
+    Conflict,
     /// The cluster link deliberately does not mirror the topic.
     Skipped,
     /// The cluster link should mirror the topic but cannot. This problem blocks
@@ -135,9 +137,15 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
+    /// Whether the link should mirror the topic but does not.
+    pub const fn is_failure(self) -> bool {
+        matches!(self, Self::Conflict | Self::Failed)
+    }
+
     const fn name(self) -> &'static str {
         match self {
             Self::Taken => "taken",
+            Self::Conflict => "conflict",
             Self::Skipped => "skipped",
             Self::Failed => "failed",
         }
@@ -291,6 +299,7 @@ impl Report {
             ["topic", name, message, ref newer @ ..] => {
                 let kind = match newer.first().copied() {
                     None | Some("taken") => ProblemKind::Taken,
+                    Some("conflict") => ProblemKind::Conflict,
                     Some("skipped") => ProblemKind::Skipped,
                     Some(_) => ProblemKind::Failed,
                 };
@@ -362,6 +371,7 @@ mod tests {
             },
             Report::Mirror { topic: "t".to_owned(), partitions: 4 },
             topic(ProblemKind::Taken),
+            topic(ProblemKind::Conflict),
             topic(ProblemKind::Skipped),
             topic(ProblemKind::Failed),
             Report::Group { name: "g".to_owned(), problem: "denied".to_owned().into() },

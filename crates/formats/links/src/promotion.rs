@@ -8,7 +8,7 @@
 //! 2. Topics, their settings and group offsets were synced after that, without a problem.
 //! 3. The source confirmed every end offset again after that.
 
-use crate::broker_status_report::{GroupProblem, LinkState, PartitionReport, ProblemKind};
+use crate::broker_status_report::{GroupProblem, LinkState, PartitionReport};
 use crate::status::LinkStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -188,7 +188,7 @@ impl Promotion {
             problem: problem.to_owned(),
         };
         let failed = |name: &str| {
-            status.topic_problems.get(name).filter(|problem| problem.kind == ProblemKind::Failed)
+            status.topic_problems.get(name).filter(|problem| problem.kind.is_failure())
         };
         for name in status.topic_problems.keys().filter(|name| self.covers(name)) {
             blockers.extend(failed(name).map(|problem| topic_blocker(name, &problem.message)));
@@ -227,7 +227,7 @@ impl Promotion {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker_status_report::{Report, TopicProblem};
+    use crate::broker_status_report::{ProblemKind, Report, TopicProblem};
     use crate::status::tests::{complete, link, merged};
 
     /// Simulates `keld link promote` for the topics `named`, which sees the link `statuses` one
@@ -294,6 +294,7 @@ mod tests {
         };
         assert_eq!(after_a_while(&[], topic(ProblemKind::Failed)), "topic new: why");
         assert_eq!(after_a_while(&["orders"], topic(ProblemKind::Failed)), "");
-        assert_eq!(after_a_while(&[], topic(ProblemKind::Taken)), "");
+        assert_eq!(after_a_while(&[], topic(ProblemKind::Conflict)), "topic new: why");
+        assert_eq!(after_a_while(&[], topic(ProblemKind::Taken)), "", "it was promoted earlier");
     }
 }

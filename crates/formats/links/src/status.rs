@@ -3,9 +3,7 @@
 //! Every partition of every mirror appears in it. A partition that no broker reports has unknown lag,
 //! and so has every total that includes it.
 
-use crate::broker_status_report::{
-    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem,
-};
+use crate::broker_status_report::{GroupProblem, LinkState, PartitionReport, Report, TopicProblem};
 use keld_types::{BrokerId, InjectedBug};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -213,15 +211,19 @@ impl LinkStatus {
         self.mirrors.get(topic).map_or(Lag::UNKNOWN, |partitions| Lag::of(partitions.values()))
     }
 
+    /// The source topics that the link selects but has no mirror of, with the reason.
+    pub fn missing_mirrors(&self) -> impl Iterator<Item = (&String, &TopicProblem)> {
+        let problems = self.topic_problems.iter();
+        problems.filter(|(name, it)| it.kind.is_failure() && !self.mirrors.contains_key(*name))
+    }
+
     /// Returns the total lag of all mirror topics of the cluster link. The lag is unknown if the
     /// link failed to create a mirror that it should have. A link without mirrors reports zero lag
     /// only if it is active and has synced the source's topic list.
     pub fn lag(&self) -> Lag {
         let lag = Lag::of(self.partitions());
         let is_synced = self.state == LinkState::Active && self.topics_age.is_some();
-        let lacks_a_mirror = self.topic_problems.iter().any(|(name, problem)| {
-            problem.kind == ProblemKind::Failed && !self.mirrors.contains_key(name)
-        });
+        let lacks_a_mirror = self.missing_mirrors().next().is_some();
         match lacks_a_mirror || (self.mirrors.is_empty() && !is_synced) {
             true => Lag { records_min: lag.records_min, ..Lag::UNKNOWN },
             false => lag,
@@ -232,6 +234,7 @@ impl LinkStatus {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::broker_status_report::ProblemKind;
 
     /// Builds the report of an active cluster link whose last topic and group offset syncs began
     /// `age_ms` milliseconds ago.
@@ -283,6 +286,7 @@ pub(crate) mod tests {
             merged(1, vec![link(0), topic, Report::Partition(complete(0, 5, 300))]).lag().records
         };
         assert_eq!((lag(ProblemKind::Failed), lag(ProblemKind::Taken)), (None, Some(0)));
+        assert_eq!(lag(ProblemKind::Conflict), None);
     }
 
     #[test]

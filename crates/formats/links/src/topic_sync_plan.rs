@@ -1,7 +1,7 @@
 //! Plans a link's topic sync: which mirrors to create or grow, and which cannot be mirrored.
 
 use crate::broker_status_report::{ProblemKind, TopicProblem};
-use crate::mirror_leader_epochs::epoch_above;
+use crate::mirror_leader_epochs::{epoch_above, has_epochs_of_mirrors};
 use crate::name_filter::NameFilter;
 use keld_types::{LeaderEpoch, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -82,9 +82,13 @@ pub enum Step {
 pub enum SkipReason {
     /// A writable local topic already has the name that the mirror would need.
     Taken,
+    /// The mirror was promoted or failed over.
+    Promoted,
     /// A mirror topic of another cluster link already has the name that the mirror would need.
     /// Holds that link's name.
     OtherLink(String),
+    /// Like `OtherLink`, but that link mirrors a different topic under the name.
+    OtherSource(String),
     /// The source topic was deleted and recreated after the cluster link began to mirror it.
     Recreated,
     /// The mirrored topic no longer exists in the source cluster's topic list.
@@ -98,7 +102,22 @@ pub enum SkipReason {
 impl From<&SkipReason> for TopicProblem {
     fn from(trouble: &SkipReason) -> Self {
         let (kind, message) = match trouble {
-            SkipReason::Taken => (ProblemKind::Taken, "a writable topic of this cluster".to_owned()),
+            SkipReason::Taken => (
+                ProblemKind::Conflict,
+                "a writable topic of this cluster has its name, so it is not mirrored; delete that \
+                 topic, fail it back, or add it to the link's topics.exclude"
+                    .to_owned(),
+            ),
+            SkipReason::Promoted => {
+                (ProblemKind::Taken, "a writable topic of this cluster".to_owned())
+            }
+            SkipReason::OtherSource(link) => (
+                ProblemKind::Failed,
+                format!(
+                    "link {link} mirrors another topic under its name; give one link a prefix, or \
+                     add the topic to topics.exclude"
+                ),
+            ),
             SkipReason::OtherLink(link) => (ProblemKind::Skipped, format!("a mirror of link {link}")),
             SkipReason::Recreated => (
                 ProblemKind::Failed,
@@ -172,8 +191,17 @@ pub fn plan(
                 }
             },
             _ if !wanted.topics.has(topic.name.as_str()) => {}
+            Some(link) if held.source_id.is_some_and(|id| id != topic.id) => {
+                plan.troubles.insert(name.clone(), SkipReason::OtherSource(link.to_owned()));
+            }
             Some(link) => {
                 plan.troubles.insert(name.clone(), SkipReason::OtherLink(link.to_owned()));
+            }
+            // A mirror's leader epochs are above its source's, and a promotion keeps them.
+            None if has_epochs_of_mirrors(held.leader_epoch)
+                && held.leader_epoch > topic.leader_epoch =>
+            {
+                plan.troubles.insert(name.clone(), SkipReason::Promoted);
             }
             None => {
                 plan.troubles.insert(name.clone(), SkipReason::Taken);
@@ -284,6 +312,8 @@ mod tests {
         let taken = |held| outcome("", &topics, &[("orders", held)]);
         assert_eq!(taken(mirror(None, None, 0)), ["orders: Taken"]);
         assert_eq!(taken(mirror(Some("east"), None, 0)), ["orders: OtherLink(\"east\")"]);
+        assert_eq!(taken(mirror(None, None, 1_000_000)), ["orders: Promoted"]);
+        assert_eq!(taken(mirror(Some("east"), Some(2), 0)), ["orders: OtherSource(\"east\")"]);
         // The topic was failed back.
         assert_eq!(taken(mirror(Some("west"), None, 0)), ["orders: raise to 1 million"]);
     }

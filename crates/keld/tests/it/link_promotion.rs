@@ -83,6 +83,29 @@ fn promote_names_a_topic_that_cannot_complete_and_changes_nothing() {
 }
 
 #[test]
+fn a_topic_whose_name_is_in_use_blocks_verify_and_promote_but_a_promoted_one_does_not() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let (source, mirror) = mirrored(dir.path(), &["message.max.bytes=5000000"]);
+    run(&mirror, "topic create offers");
+    run(&source, "topic create offers");
+    let describe = || link_json(&mirror, "describe west");
+    wait_for(&json!("not mirrored"), || describe()["topics"][0]["state"].clone());
+
+    assert_eq!(describe()["behind_records"], Value::Null);
+    for line in ["link verify west", "link promote west --timeout 1"] {
+        let refusal = refused(&mirror, line);
+        assert!(refusal.contains("offers: a writable topic of this cluster has"), "{refusal}");
+    }
+    assert!(refused(&mirror, "link verify west orders offers").contains("offers is not a mirror"));
+
+    run(&mirror, "topic delete offers");
+    wait_for(&json!(0), || describe()["behind_records"].clone());
+    run(&mirror, "link promote west orders");
+    run(&mirror, "link promote west");
+    assert_eq!(setting(&mirror, "max.message.bytes"), "5000000");
+}
+
+#[test]
 fn promote_waits_for_an_open_transaction_instead_of_aborting_it() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let (source, mirror) = mirrored(dir.path(), &[]);

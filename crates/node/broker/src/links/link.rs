@@ -6,8 +6,7 @@ use crate::common::node_context::NodeContext;
 use keld_config::LinkConfig;
 use keld_env::Monotonic;
 use keld_links::{
-    GroupProblem, LinkState, MirrorOptions, PartitionReport, ProblemKind, Report, SourceLeader,
-    TopicProblem,
+    GroupProblem, LinkState, MirrorOptions, PartitionReport, Report, SourceLeader, TopicProblem,
 };
 use keld_replication::Partition;
 use keld_types::{BrokerId, GroupId, TopicName, TopicPartition};
@@ -322,7 +321,7 @@ impl Link {
     /// The topics that the cluster link is configured to mirror but cannot.
     pub(super) fn failed_topics(&self) -> Vec<TopicName> {
         let state = self.state();
-        let failed = state.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);
+        let failed = state.topic_problems.iter().filter(|(_, it)| it.kind.is_failure());
         failed.map(|(name, _)| name.clone()).collect()
     }
 

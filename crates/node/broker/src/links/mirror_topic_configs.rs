@@ -20,6 +20,14 @@ const RETENTION: [&str; 6] = [
     "max.compaction.lag.ms",
 ];
 
+/// The `config_source` of a built-in default.
+const DEFAULT_CONFIG: i8 = 5;
+
+/// The topic configs that decide which records are accepted. A mirror also copies those that the
+/// source's brokers set, so that it accepts the same records after a promotion.
+const LIMITS: [&str; 3] =
+    ["max.message.bytes", "message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+
 const INITIAL_TIERING: [&str; 3] =
     ["remote.storage.enable", "local.retention.ms", "local.retention.bytes"];
 
@@ -34,8 +42,13 @@ pub(super) type Changes = Vec<(String, Option<String>)>;
 /// source cluster.
 pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMap {
     let synced = entries.iter().filter(|entry| {
-        is_synced(link, &entry.name)
-            && (entry.source == DYNAMIC_TOPIC_CONFIG || RETENTION.contains(&entry.name.as_str()))
+        let name = entry.name.as_str();
+        let is_copied = entry.source == DYNAMIC_TOPIC_CONFIG
+            || RETENTION.contains(&name)
+            || (LIMITS.contains(&name) && entry.source != DEFAULT_CONFIG);
+        // `keld topic rename` sets this just before it deletes the source topic.
+        let is_fence = name == "max.message.bytes" && entry.value.as_deref() == Some("0");
+        is_copied && !is_fence && is_synced(link, name)
     });
     synced.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use keld_client::Admin;
-use keld_links::{LinkState, LinkStatus, PartitionReport, ProblemKind, seconds};
+use keld_links::{LinkState, LinkStatus, PartitionReport, seconds};
 use serde::Serialize;
 
 use super::read_link_state;
@@ -74,7 +74,7 @@ pub(crate) async fn statuses(admin: &Admin) -> Result<Vec<(String, LinkStatus)>,
 /// Returns the first problem that keeps a cluster link from mirroring some of its data, although
 /// the link as a whole is still working.
 pub(crate) fn first_problem(status: &LinkStatus) -> Option<String> {
-    let topics = status.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);
+    let topics = status.topic_problems.iter().filter(|(_, it)| it.kind.is_failure());
     let topics = topics.map(|(name, it)| format!("{name}: {}", it.message));
     let partitions = status.partitions().filter(|it| is_stalled(it));
     let partitions = partitions.map(|it| format!("{}-{}: {}", it.topic, it.index, it.problem));

@@ -79,7 +79,9 @@ pub async fn plan_failback(
     let mut topics: BTreeSet<TopicName> = topics.iter().cloned().collect();
     if topics.is_empty() {
         let problems = read_link_state::status(admin, link, &mirrors).await?.topic_problems;
-        let taken = problems.into_iter().filter(|(_, problem)| problem.kind == ProblemKind::Taken);
+        let taken = problems.into_iter().filter(|(_, problem)| {
+            matches!(problem.kind, ProblemKind::Taken | ProblemKind::Conflict)
+        });
         let taken = taken.map(|(name, _)| TopicName::new(name));
         topics = taken.filter(|name| !mirrors.contains_key(name)).collect();
     }

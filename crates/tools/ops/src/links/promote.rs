@@ -86,6 +86,12 @@ pub async fn failover(admin: &Admin, target: &MirrorSelection) -> Result<Promote
             promoted.warnings.push(format!("warning: topic {topic} may lack {lag}"));
         }
     }
+    if target.topics.is_empty() {
+        for (topic, problem) in status.missing_mirrors() {
+            let reason = &problem.message;
+            promoted.warnings.push(format!("warning: topic {topic} has no mirror: {reason}"));
+        }
+    }
     for (group, problem) in &status.group_problems {
         promoted
             .warnings

@@ -94,7 +94,18 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
         return Err(Failure::failed(format!("link {} has no such mirror", verify.link))
             .with_hint(read_link_state::describe_hint(&verify.link)));
     }
-    let (mut pairs, mut incomplete) = (Vec::new(), Vec::new());
+
+    let mut incomplete = Vec::new();
+    for name in named.iter().filter(|name| !names.contains(name)) {
+        incomplete.push(format!("{name} is not a mirror of link {}", verify.link));
+    }
+    if named.is_empty() {
+        let status = read_link_state::status(own, &verify.link, &mirrors).await?;
+        let missing = status.missing_mirrors();
+        incomplete.extend(missing.map(|(name, problem)| format!("{name}: {}", problem.message)));
+    }
+
+    let mut pairs = Vec::new();
     for (name, topic) in own.describe_topics(&names).await? {
         let is_compacted = is_compacted(own, &name).await?;
         let there = TopicName::new(name.as_str().strip_prefix(&*prefix).unwrap_or(name.as_str()));
