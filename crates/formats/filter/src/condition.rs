@@ -3,8 +3,9 @@
 //! ```text
 //! condition   all { "or" all }              all = one { "and" one }
 //! one         [ "not" ] ( "(" condition ")" | part [ operator value ] )
+//!             part [ "not" ] "in" "(" value { "," value } ")"
 //! part        key value topic partition offset timestamp size header.NAME
-//!             .FIELD.FIELD[0] of the value as JSON, key.FIELD of the key
+//!             .FIELD."ANY NAME"[0] of the value as JSON, key.FIELD of the key, [] for any item
 //! operator    = != < <= > >=, ~ and !~ for patterns
 //! value       a number, a word, 'text', null
 //! ```
@@ -20,7 +21,7 @@ use std::vec::IntoIter;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 
-use crate::json_path::JsonPath;
+use crate::path_pattern::PathPattern;
 
 /// The maximum nesting depth of a filter expression, which bounds stack use.
 const DEPTH_MAX: usize = 100;
@@ -95,14 +96,13 @@ enum Part {
     /// A JSON field of the key or the value.
     Json {
         is_of_key: bool,
-        path: JsonPath,
+        path: PathPattern,
     },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Operator {
     Equal,
-    Unequal,
     Less,
     LessOrEqual,
     More,
@@ -191,13 +191,14 @@ impl LazyRecord<'_, '_> {
         }
     }
 
-    fn get(&self, part: &Part) -> PartValue<'_> {
+    /// Whether `test` holds for `part`, or for any of the array items that it selects.
+    fn any(&self, part: &Part, test: impl Fn(PartValue<'_>) -> bool) -> bool {
         let parts = self.parts;
         let bytes = |bytes| match bytes {
             Some(bytes) => PartValue::Bytes(bytes),
             None => PartValue::Nothing,
         };
-        match part {
+        let found = match part {
             Part::Key => bytes(parts.key),
             Part::Value => bytes(self.value()),
             Part::Topic => PartValue::Bytes(parts.topic.as_bytes()),
@@ -209,12 +210,17 @@ impl LazyRecord<'_, '_> {
                 PartValue::Number(i64::try_from(sizes.sum::<usize>()).unwrap_or(i64::MAX))
             }
             Part::Header(name) => bytes((parts.header)(name.as_bytes())),
-            Part::Json { is_of_key, path } => match path.get(self.json(*is_of_key)) {
-                None | Some(Value::Null) => PartValue::Nothing,
-                Some(Value::String(text)) => PartValue::Text(text.clone()),
-                Some(other) => PartValue::Text(other.to_string()),
-            },
-        }
+            Part::Json { is_of_key, path } => {
+                return path.any(self.json(*is_of_key), &|found| {
+                    test(match found {
+                        None | Some(Value::Null) => PartValue::Nothing,
+                        Some(Value::String(text)) => PartValue::Text(text.clone()),
+                        Some(other) => PartValue::Text(other.to_string()),
+                    })
+                });
+            }
+        };
+        test(found)
     }
 }
 
@@ -309,7 +315,12 @@ impl Condition {
 
     /// Whether the condition refers to a JSON field of the record's value.
     pub(crate) fn reads_value_fields(&self) -> bool {
-        self.0.reads_value_fields()
+        self.0.reads_fields(false)
+    }
+
+    /// Whether the condition refers to a JSON field of the record's key.
+    pub(crate) fn reads_key_fields(&self) -> bool {
+        self.0.reads_fields(true)
     }
 
     /// Whether the record satisfies the condition.
@@ -325,12 +336,12 @@ impl Condition {
 }
 
 impl Expression {
-    fn reads_value_fields(&self) -> bool {
+    fn reads_fields(&self, of_key: bool) -> bool {
         match self {
-            Self::Any(all) | Self::All(all) => all.iter().any(Self::reads_value_fields),
-            Self::Not(inner) => inner.reads_value_fields(),
+            Self::Any(all) | Self::All(all) => all.iter().any(|one| one.reads_fields(of_key)),
+            Self::Not(inner) => inner.reads_fields(of_key),
             Self::Has(part) | Self::Matches(part, _) | Self::Compared(part, ..) => {
-                matches!(part, Part::Json { is_of_key: false, .. })
+                matches!(part, Part::Json { is_of_key, .. } if *is_of_key == of_key)
             }
         }
     }
@@ -340,10 +351,9 @@ impl Expression {
             Self::Any(conditions) => conditions.iter().any(|one| one.is_true(subject)),
             Self::All(conditions) => conditions.iter().all(|one| one.is_true(subject)),
             Self::Not(condition) => !condition.is_true(subject),
-            Self::Has(part) => !matches!(subject.get(part), PartValue::Nothing),
-            Self::Matches(part, pattern) => subject.get(part).matches(pattern),
-            Self::Compared(part, operator, wanted) => {
-                let found = subject.get(part);
+            Self::Has(part) => subject.any(part, |found| !matches!(found, PartValue::Nothing)),
+            Self::Matches(part, pattern) => subject.any(part, |found| found.matches(pattern)),
+            Self::Compared(part, operator, wanted) => subject.any(part, |found| {
                 let order = match wanted {
                     Literal::Null => matches!(found, PartValue::Nothing).then_some(Ordering::Equal),
                     Literal::Text(text) => found.with_text(text),
@@ -355,13 +365,12 @@ impl Expression {
                 };
                 match operator {
                     Operator::Equal => order.is_some_and(Ordering::is_eq),
-                    Operator::Unequal => !order.is_some_and(Ordering::is_eq),
                     Operator::Less => order.is_some_and(Ordering::is_lt),
                     Operator::LessOrEqual => order.is_some_and(Ordering::is_le),
                     Operator::More => order.is_some_and(Ordering::is_gt),
                     Operator::MoreOrEqual => order.is_some_and(Ordering::is_ge),
                 }
-            }
+            }),
         }
     }
 }
@@ -406,17 +415,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
             letter if letter.is_whitespace() => {}
             '(' => tokens.push(Token::Open),
             ')' => tokens.push(Token::Close),
-            '\'' | '"' => {
-                let mut inner = String::new();
-                loop {
-                    match letters.next() {
-                        None => return Err(format!("the closing {letter} is missing")),
-                        Some(end) if end == letter => break,
-                        Some(other) => inner.push(other),
-                    }
-                }
-                tokens.push(Token::Text(inner));
-            }
+            '\'' | '"' => tokens.push(Token::Text(quoted(&mut letters, letter)?)),
             first => {
                 let is_sign = SIGNS.contains(first);
                 let belongs = |next: &char| {
@@ -425,14 +424,45 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                         && !"()'\"".contains(*next)
                 };
                 let mut word = String::from(first);
-                while let Some(next) = letters.next_if(belongs) {
-                    word.push(next);
+                loop {
+                    // A quote after a dot starts a field name, which belongs to the word.
+                    let is_quote = |next: &char| word.ends_with('.') && "'\"".contains(*next);
+                    if let Some(quote) = letters.next_if(is_quote) {
+                        word.push_str(&format!("{quote}{}{quote}", quoted(&mut letters, quote)?));
+                    } else if let Some(next) = letters.next_if(belongs) {
+                        word.push(next);
+                    } else {
+                        break;
+                    }
                 }
                 tokens.push(if is_sign { Token::Sign(word) } else { Token::Word(word) });
             }
         }
     }
     Ok(tokens)
+}
+
+/// Reads up to and including the closing `quote`, and returns the text before it.
+fn quoted(letters: &mut impl Iterator<Item = char>, quote: char) -> Result<String, String> {
+    let mut inner = String::new();
+    loop {
+        match letters.next() {
+            None => return Err(format!("the closing {quote} is missing")),
+            Some(end) if end == quote => return Ok(inner),
+            Some(other) => inner.push(other),
+        }
+    }
+}
+
+impl Literal {
+    /// The literal that an unquoted word stands for.
+    fn of_word(text: String) -> Self {
+        match Number::parse(&text) {
+            Some(number) => Self::Number(number, text),
+            None if text == "null" => Self::Null,
+            None => Self::Text(text),
+        }
+    }
 }
 
 struct Parser {
@@ -482,7 +512,51 @@ impl Parser {
         }
     }
 
+    /// Parses the list after `in`.
+    fn one_of(&mut self, part: &Part) -> Result<Expression, String> {
+        let wrong = || "`in` needs a list such as (1, 2, 'three')".to_owned();
+        if self.tokens.next() != Some(Token::Open) {
+            return Err(wrong());
+        }
+
+        // `None` is a comma, which the tokenizer leaves in words.
+        let mut items = Vec::new();
+        loop {
+            match self.tokens.next() {
+                Some(Token::Close) => break,
+                Some(Token::Text(text)) => items.push(Some(Literal::Text(text))),
+                Some(Token::Word(word)) => {
+                    for (index, piece) in word.split(',').enumerate() {
+                        if index > 0 {
+                            items.push(None);
+                        }
+                        if !piece.is_empty() {
+                            items.push(Some(Literal::of_word(piece.to_owned())));
+                        }
+                    }
+                }
+                _ => return Err(wrong()),
+            }
+        }
+
+        let equals = |item: &[Option<Literal>]| match item {
+            [Some(value)] => Ok(Expression::Compared(part.clone(), Operator::Equal, value.clone())),
+            _ => Err(wrong()),
+        };
+        items.split(Option::is_none).map(equals).collect::<Result<_, _>>().map(Expression::Any)
+    }
+
     fn compared(&mut self, part: Part) -> Result<Expression, String> {
+        if self.takes(&["in"]) {
+            return self.one_of(&part);
+        }
+        if self.takes(&["not"]) {
+            if !self.takes(&["in"]) {
+                return Err("after an operand, `not` must be followed by `in`".to_owned());
+            }
+            return Ok(Expression::Not(Box::new(self.one_of(&part)?)));
+        }
+
         let is_end = |sign: &String| matches!(sign.as_str(), "&&" | "||");
         let sign = match self.tokens.peek() {
             Some(Token::Sign(sign)) if !is_end(sign) => sign.clone(),
@@ -502,28 +576,24 @@ impl Parser {
                 let is_negated = sign == "!~";
                 return Ok(if is_negated { Expression::Not(Box::new(matches)) } else { matches });
             }
-            "=" | "==" => Operator::Equal,
-            "!=" | "<>" => Operator::Unequal,
+            "=" | "==" | "!=" | "<>" => Operator::Equal,
             "<" => Operator::Less,
             "<=" => Operator::LessOrEqual,
             ">" => Operator::More,
             ">=" => Operator::MoreOrEqual,
             _ => return Err(format!("`{sign}` is none of = != < <= > >= ~ !~")),
         };
-        let wanted = match Number::parse(&text) {
-            _ if is_quoted => Literal::Text(text),
-            Some(number) => Literal::Number(number, text),
-            None if text == "null" => Literal::Null,
-            None => Literal::Text(text),
-        };
-        Ok(Expression::Compared(part, operator, wanted))
+        let wanted = if is_quoted { Literal::Text(text) } else { Literal::of_word(text) };
+        let compared = Expression::Compared(part, operator, wanted);
+        let is_negated = matches!(sign.as_str(), "!=" | "<>");
+        Ok(if is_negated { Expression::Not(Box::new(compared)) } else { compared })
     }
 }
 
 fn part(word: &str) -> Result<Part, String> {
     let (name, rest) = word.split_at(word.find(['.', '[']).unwrap_or(word.len()));
     let json = |is_of_key| {
-        JsonPath::parse(rest)
+        PathPattern::parse(rest)
             .map(|path| Part::Json { is_of_key, path })
             .map_err(|error| error.to_string())
     };
@@ -535,7 +605,11 @@ fn part(word: &str) -> Result<Part, String> {
         ("offset", true) => Ok(Part::Offset),
         ("timestamp", true) => Ok(Part::Timestamp),
         ("size", true) => Ok(Part::Size),
-        ("header" | "headers", false) => Ok(Part::Header(rest[1..].to_owned())),
+        ("header" | "headers", false) => {
+            let name = &rest[1..];
+            let unquoted = |quote| name.strip_prefix(quote)?.strip_suffix(quote);
+            Ok(Part::Header(unquoted('"').or_else(|| unquoted('\'')).unwrap_or(name).to_owned()))
+        }
         ("header" | "headers", true) => Err("`header` needs a name: header.NAME".to_owned()),
         ("key", false) => json(true),
         ("value" | "", false) => json(false),
@@ -551,102 +625,4 @@ fn part(word: &str) -> Result<Part, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
-        let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
-        let parts = |value| RecordView {
-            topic: "orders",
-            partition: 3,
-            offset: 17,
-            timestamp: 1_777_716_000_000,
-            key: key.map(str::as_bytes),
-            value,
-            header: &header,
-        };
-        let holds = condition.holds(&parts(Content::Bytes(value.as_bytes())));
-        if let Ok(json) = serde_json::from_str::<Value>(value) {
-            let by_json = condition.holds(&parts(Content::Json(&json)));
-            assert_eq!(holds, by_json, "{condition:?}");
-        }
-        holds
-    }
-
-    const ORDER: &str =
-        r#"{"customer":{"id":42,"name":"Zoë"},"total":19.5,"items":[{"sku":"a-1"}],"note":null}"#;
-
-    fn holds(condition: &str) -> bool {
-        holds_for(&Condition::parse(condition, false).expect(condition), Some("eu-7"), ORDER)
-    }
-
-    #[test]
-    fn conditions_can_match_every_part_of_a_record() {
-        for condition in [
-            "key = eu-7",
-            "key ~ ^eu-",
-            "value ~ 'sku'",
-            "topic = orders",
-            "partition = 3 and offset >= 17 and offset < 18",
-            "timestamp > 1777715999999",
-            "size > 10",
-            "header.source = web",
-            ".customer.id = 42",
-            ".customer.id == 42.0",
-            "value.customer.name = 'Zoë'",
-            ".total > 19 && .total < 20",
-            ".items[0].sku = a-1",
-            ".items",
-            "not .items[1]",
-            ".note = null",
-            ".missing = null and .customer != null",
-            ".missing != 5",
-            "!(key = a || key = b)",
-            "key = a OR key",
-        ] {
-            assert!(holds(condition), "{condition}");
-            assert!(!holds(&format!("not ({condition})")), "not {condition}");
-        }
-    }
-
-    #[test]
-    fn strings_and_missing_fields_are_unordered_against_numbers() {
-        for condition in [
-            "key > 5",
-            "key < 5",
-            ".missing < 5",
-            ".missing > 5",
-            ".missing ~ .*",
-            ".customer.name = 5",
-            "key.id",
-        ] {
-            assert!(!holds(condition), "{condition}");
-        }
-        let text = Condition::parse("value = '007'", false).expect("valid");
-        assert!(holds_for(&text, None, "007") && !holds_for(&text, None, "7"));
-        let number = Condition::parse("value = 7", false).expect("valid");
-        assert!(holds_for(&number, None, "007"));
-    }
-
-    #[test]
-    fn syntax_errors_state_the_cause() {
-        for (condition, reason) in [
-            ("", "an operand is missing at the end"),
-            ("vlaue = 5", "`vlaue` is not an operand; did you mean value?"),
-            ("key =", "a value is missing after `=`"),
-            ("key => 5", "`=>` is none of = != < <= > >= ~ !~"),
-            ("(key", "a `)` is missing"),
-            ("key key", "unexpected `key`"),
-            ("key = 'a", "the closing ' is missing"),
-            ("header = a", "`header` needs a name: header.NAME"),
-            (".a..b", "invalid path `.a..b`: expected .name or [0]"),
-            ("key ~ '('", "invalid regular expression `(`"),
-        ] {
-            let failure = Condition::parse(condition, false).expect_err(condition);
-            assert!(failure.to_string().contains(reason), "{condition}: {failure}");
-            assert!(failure.to_string().contains("; example: "), "{condition}: {failure}");
-        }
-        let deep = "(".repeat(100_000);
-        assert!(Condition::parse(&deep, false).expect_err("deep").to_string().contains("too deep"));
-    }
-}
+mod tests;

@@ -1,4 +1,4 @@
-//! Paths into JSON values, such as `.customer.orders[0]`.
+//! Paths into JSON values, such as `.customer.orders[0]` or `."unit price"`.
 //!
 //! Field names may contain dots, as in OpenTelemetry. If there is no object `http` with a field
 //! `method`, then `.http.method` selects the field named `http.method`.
@@ -17,13 +17,13 @@ enum Segment {
 
 /// The maximum number of segments in a JSON path. Field names may contain dots, so this bounds the
 /// number of candidate names that a lookup tries.
-const SEGMENTS_MAX: usize = 16;
+pub(crate) const SEGMENTS_MAX: usize = 16;
 
 /// The reason why a JSON path cannot be parsed, or a value cannot be stored at it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum JsonPathError {
     /// The given text is not a JSON path.
-    #[error("invalid path `{0}`: expected .name or [0]")]
+    #[error("invalid path `{0}`: expected .name or [0], or .\"any name\" in quotes")]
     Syntax(String),
     /// The given path has too many field names and array indexes.
     #[error("`{0}` has more than {SEGMENTS_MAX} segments")]
@@ -39,20 +39,39 @@ pub enum JsonPathError {
 }
 
 impl JsonPath {
-    /// Parses a JSON path of dotted field names and array indexes.
+    /// Parses a JSON path of dotted field names and array indexes. A name may be in single or double
+    /// quotes, which have no escapes.
     pub fn parse(text: &str) -> Result<Self, JsonPathError> {
+        match Self::parse_until_wildcard(text, text)? {
+            (path, None) => Ok(path),
+            (_, Some(_)) => Err(JsonPathError::Syntax(text.to_owned())),
+        }
+    }
+
+    /// Parses `rest`, a part of the path `text`, up to its first `[]` or `[*]`. Also returns what
+    /// follows that wildcard, if there is one.
+    pub(crate) fn parse_until_wildcard<'a>(
+        mut rest: &'a str,
+        text: &str,
+    ) -> Result<(Self, Option<&'a str>), JsonPathError> {
         let mut steps = Vec::new();
-        let mut rest = text;
+        let mut after_wildcard = None;
         while !rest.is_empty() {
             let wrong = || JsonPathError::Syntax(text.to_owned());
+            if let Some(after) = rest.strip_prefix("[]").or_else(|| rest.strip_prefix("[*]")) {
+                after_wildcard = Some(after);
+                break;
+            }
             if let Some(item) = rest.strip_prefix('[') {
                 let (index, after) = item.split_once(']').ok_or_else(wrong)?;
                 steps.push(Segment::Item(index.parse().map_err(|_| wrong())?));
                 rest = after;
             } else {
                 let field = rest.strip_prefix('.').ok_or_else(wrong)?;
-                let end = field.find(['.', '[']).unwrap_or(field.len());
-                let (name, after) = field.split_at(end);
+                let (name, after) = match field.chars().next() {
+                    Some(quote @ ('"' | '\'')) => field[1..].split_once(quote).ok_or_else(wrong)?,
+                    _ => field.split_at(field.find(['.', '[']).unwrap_or(field.len())),
+                };
                 if name.is_empty() {
                     return Err(wrong());
                 }
@@ -63,7 +82,20 @@ impl JsonPath {
         if steps.len() > SEGMENTS_MAX {
             return Err(JsonPathError::TooLong(text.to_owned()));
         }
-        Ok(Self(steps))
+        Ok((Self(steps), after_wildcard))
+    }
+
+    /// Whether the path selects the whole value.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The last field name in the path.
+    pub(crate) fn last_field(&self) -> Option<&str> {
+        self.0.iter().rev().find_map(|step| match step {
+            Segment::Field(name) => Some(name.as_str()),
+            Segment::Item(_) => None,
+        })
     }
 
     /// The value at this path.

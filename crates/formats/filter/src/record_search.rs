@@ -63,6 +63,11 @@ impl Search {
         self.conditions.iter().any(Condition::reads_value_fields)
     }
 
+    /// Whether any of the search's conditions refers to a JSON field of the record's key.
+    pub fn reads_key_fields(&self) -> bool {
+        self.conditions.iter().any(Condition::reads_key_fields)
+    }
+
     /// Tests the search's unanchored patterns against a batch's raw record bytes, to find out
     /// whether any record can match. Decompresses at most `bytes_max` bytes.
     pub fn scan_batch(

@@ -17,18 +17,21 @@
 //!
 //! Conditions have the syntax of `keld consume --where`.
 
+mod mask;
+mod words;
+
 use std::collections::BTreeMap;
 
-use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
+use self::mask::Mask;
+use self::words::{first_word, words};
 use crate::did_you_mean::did_you_mean;
 use crate::error::{ConfigError, InvalidTransform, RecordError};
 use crate::expression::{Expression, parse_assignment};
 use crate::lookup_tables::LookupTables;
 use crate::pipe_record::{Item, Payload};
-use keld_filter::JsonPath;
-use keld_filter::{Condition, InvalidCondition};
+use keld_filter::{Condition, JsonPath, PathPattern};
 
 /// A parsed transform of a pipe.
 #[derive(Clone, Debug)]
@@ -43,8 +46,8 @@ enum Action {
     Filter(Condition),
     Rename { from: JsonPath, to: JsonPath },
     Project(Vec<JsonPath>),
-    Remove(Vec<JsonPath>),
-    Mask { path: JsonPath, keep: usize, pattern: Option<Regex>, in_text: Option<Regex> },
+    Remove(Vec<PathPattern>),
+    Mask(Mask),
     Compute { path: JsonPath, expression: Expression },
     Key(JsonPath),
     Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
@@ -61,8 +64,8 @@ const ACTIONS: [&str; 11] = [
     "convert",
 ];
 
-/// The character that a `mask` transform writes in place of each hidden character.
-const MASK: char = '*';
+/// A valid `mask` transform, for error messages.
+const MASK: &str = r#"mask ."Card Number" keep 4 '[0-9]+'"#;
 
 impl Transform {
     /// Parses a transform. The error shows a valid example.
@@ -81,7 +84,7 @@ impl Transform {
             |text: &str| Condition::parse(text, false).map_err(|error| error.to_string());
         let paths = |example: &str| match rest {
             "" => Err(wrong(example)),
-            rest => rest.split_whitespace().map(|word| path(word, &wrong(example))).collect(),
+            rest => words(rest).map(|word| path(word, &wrong(example))).collect(),
         };
         Ok(match word {
             "filter" if rest.is_empty() => return Err(wrong("filter .level != trace")),
@@ -102,8 +105,22 @@ impl Transform {
                 }
                 Action::Project(paths)
             }
-            "remove" => Action::Remove(paths("remove .attrs.password")?),
-            "mask" => mask(rest, &wrong("mask .attrs.card keep 4"))?,
+            "remove" => {
+                if rest.is_empty() || !words(rest).all(|word| word.starts_with('.')) {
+                    return Err(wrong(r#"remove .attrs.password ."Card Number""#));
+                }
+                let paths: Result<_, _> = words(rest).map(PathPattern::parse).collect();
+                Action::Remove(paths.map_err(|error| error.to_string())?)
+            }
+            "mask" => match first_word(rest) {
+                (path, arguments) if path.starts_with('.') => {
+                    let mask = Mask::parse(path, arguments);
+                    Action::Mask(mask.map_err(|error| {
+                        format!("invalid transform `{text}`: {error}; for example, write `{MASK}`")
+                    })?)
+                }
+                _ => return Err(wrong(MASK)),
+            },
             "compute" => {
                 let (path, expression) = parse_assignment(rest).map_err(|reason| {
                     format!(
@@ -153,6 +170,22 @@ impl Transform {
             self.action,
             Action::Filter(_) | Action::Key(_) | Action::Route { .. } | Action::Class { .. }
         )
+    }
+
+    /// Whether the transform hides data, so that it is a risk if it matches nothing.
+    pub fn is_protective(&self) -> bool {
+        matches!(self.action, Action::Mask(_) | Action::Remove(_))
+    }
+
+    /// A warning about a transform that is valid, but probably not what was meant.
+    pub fn warning(&self) -> Option<String> {
+        let Action::Mask(mask) = &self.action else { return None };
+        let word = mask.bare_word()?;
+        Some(format!(
+            "`{}` masks only the text `{word}`; put a pattern in quotes, and write a field name \
+             with spaces as .\"Card Number\"",
+            self.text
+        ))
     }
 
     /// Whether the transform sets the record's key.
@@ -214,36 +247,10 @@ impl Transform {
             Action::Remove(paths) => {
                 let value = item.json()?;
                 for path in paths {
-                    path.take(value);
+                    path.remove(value);
                 }
             }
-            Action::Mask { path, keep, pattern, in_text } => {
-                let mask = |text: &str| match pattern {
-                    None => masked(text, *keep),
-                    Some(pattern) => {
-                        let mask_match = |found: &Captures<'_>| masked(&found[0], *keep);
-                        pattern.replace_all(text, mask_match).into_owned()
-                    }
-                };
-                let event = item.json()?;
-                match path.get_mut(event) {
-                    Some(Value::Null) => {}
-                    Some(Value::String(text)) => *text = mask(text),
-                    Some(other) => *other = mask(&other.to_string()).into(),
-                    // A line that is not valid JSON is kept whole, as the value or the event's message.
-                    None => {
-                        let line =
-                            if event.is_string() { Some(event) } else { event.get_mut("msg") };
-                        if let (Some(field), Some(Value::String(text))) = (in_text, line) {
-                            let mask_value = |found: &Captures<'_>| {
-                                let (_, [name, value]) = found.extract();
-                                format!("{name}{}", mask(value))
-                            };
-                            *text = field.replace_all(text, mask_value).into_owned();
-                        }
-                    }
-                }
-            }
+            Action::Mask(mask) => mask.apply(item.json()?),
             Action::Compute { path, expression } => {
                 item.json()?;
                 let result = expression.evaluate(item).map_err(RecordError::Compute)?;
@@ -295,12 +302,12 @@ fn path(word: &str, wrong: &str) -> Result<JsonPath, String> {
     if !word.starts_with('.') {
         return Err(wrong.to_owned());
     }
-    JsonPath::parse(word.trim_end_matches(',')).map_err(|error| error.to_string())
+    JsonPath::parse(word).map_err(|error| error.to_string())
 }
 
 /// Parses the arguments of an `enrich` transform: `TOPIC by .key as .field [or fail]`.
 fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
-    let words: Vec<&str> = text.split_whitespace().collect();
+    let words: Vec<&str> = words(text).collect();
     let (words, is_needed) = match &words[..] {
         [words @ .., "or", "fail"] => (words, true),
         words => (words, false),
@@ -308,46 +315,6 @@ fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
     let [topic, "by", key, "as", place] = words else { return Err(wrong.to_owned()) };
     let (key, place) = (path(key, wrong)?, path(place, wrong)?);
     Ok(Action::Enrich { topic: (*topic).to_owned(), key, place, is_needed })
-}
-
-/// Parses the arguments of a `mask` transform, such as `.attrs.card [keep N] ['PATTERN']`.
-fn mask(text: &str, wrong: &str) -> Result<Action, String> {
-    let (place, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    let path = path(place, wrong)?;
-    let mut keep = 0;
-    rest = rest.trim();
-    if let Some(after) = rest.strip_prefix("keep ") {
-        let (number, left) =
-            after.trim().split_once(char::is_whitespace).unwrap_or((after.trim(), ""));
-        keep = number.parse().map_err(|_| wrong.to_owned())?;
-        rest = left.trim();
-    }
-    let pattern = match rest {
-        "" => None,
-        quoted => {
-            let inner = quoted.strip_prefix('\'').and_then(|inner| inner.strip_suffix('\''));
-            let text = inner.unwrap_or(quoted);
-            let wrong = |error| InvalidCondition::of_pattern(text, &error).to_string();
-            Some(Regex::new(text).map_err(wrong)?)
-        }
-    };
-    // Finds the field in malformed JSON, also in single quotes as Python prints it. The value extends
-    // to the next quote, and an array or an object to the end of the line.
-    let name = regex::escape(place.rsplit('.').next().unwrap_or_default());
-    let in_text = format!(
-        r#"(["']{name}["']\s*:\s*)([\[{{].*)|(["']{name}["']\s*:\s*')((?:[^'\\]|\\.)*)|(["']{name}["']\s*:\s*"?)((?:[^"\\]|\\.)*)"#
-    );
-    // Also finds it in JSON that is escaped inside a string, and in logfmt's `name=value`.
-    let in_text = format!(
-        r#"{in_text}|(\\"{name}\\"\s*:\s*(?:\\")?)([^"\\]*)|(\b{name}=")((?:[^"\\]|\\.)*)|(\b{name}=')([^']*)|(\b{name}=)(\S*)"#
-    );
-    Ok(Action::Mask { path, keep, pattern, in_text: Regex::new(&in_text).ok() })
-}
-
-fn masked(text: &str, keep: usize) -> String {
-    let length = text.chars().count();
-    let letters = text.chars().enumerate();
-    letters.map(|(at, letter)| if at + keep < length { MASK } else { letter }).collect()
 }
 
 /// Parses a pipe's transforms from its settings `step.N`, in ascending order of N.

@@ -130,15 +130,21 @@ impl<'a> Parser<'a> {
     }
 
     fn path(&mut self) -> Result<JsonPath, String> {
-        let mut path = String::new();
+        let text = self.rest;
+        let mut unquoted = String::new();
         loop {
             let plain = self.take_while(|letter| is_name(letter) || ".[]".contains(letter));
-            path.push_str(plain);
+            unquoted.push_str(plain);
             match if plain.ends_with('.') { self.quoted()? } else { None } {
-                Some(name) => path.push_str(name),
-                None => return JsonPath::parse(&path).map_err(|error| error.to_string()),
+                Some(name) => unquoted.push_str(name),
+                None => break,
             }
         }
+
+        // Stored pipes rely on `."a.b"` meaning `.a.b` here.
+        let written = &text[..text.len() - self.rest.len()];
+        let path = JsonPath::parse(&unquoted).or_else(|_| JsonPath::parse(written));
+        path.map_err(|error| error.to_string())
     }
 
     fn level(&mut self, level: usize, depth: usize) -> Result<Expression, String> {

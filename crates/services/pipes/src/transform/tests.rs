@@ -128,6 +128,13 @@ fn an_invalid_transform_is_rejected_with_an_example() {
         ("mask", "for example, write `mask"),
         ("mask .a keep x", "for example, write `mask"),
         ("mask .a (", "invalid regular expression `(`"),
+        ("mask .a keep", "`keep` needs a number"),
+        ("mask .a keep4", "`keep4` is neither"),
+        ("mask .a last 4", "`last 4` is neither"),
+        ("mask .Card Number keep 4", "`Number keep 4` is neither"),
+        ("mask .a, .b", "each field needs its own"),
+        ("mask .a '[0-9]", "closing quote is missing"),
+        ("mask .\"a b keep 4", "invalid path"),
         ("route", "for example, write `route NAME if"),
         ("convert", "for example, write `convert"),
         ("compute .a = ", "expected an operand at the end; for example, write `compute"),
@@ -138,6 +145,30 @@ fn an_invalid_transform_is_rejected_with_an_example() {
         let refused = Transform::parse(text).expect_err(text).to_string();
         assert!(refused.contains(reason), "{text}: {refused}");
     }
+}
+
+#[test]
+fn quoted_names_and_array_items_can_be_masked_and_removed() {
+    let input = json!({ "a b": "x1234", "c": [{ "n": "56" }, { "n": "78" }], "d": 1 });
+    for (step, field, expected) in [
+        (r#"mask ."a b" keep 2"#, "a b", json!("***34")),
+        (r"mask .'a b' '\d+' keep 1", "a b", json!("x***4")),
+        (r#"mask ."a b" "\d""#, "a b", json!("x****")),
+        (r#"mask ."a b" [0-9]+"#, "a b", json!("x****")),
+        ("mask .c[].n", "c", json!([{ "n": "**" }, { "n": "**" }])),
+        ("remove .c[].n", "c", json!([{}, {}])),
+        (r#"remove .d,."a b""#, "a b", Value::Null),
+        (r#"rename ."a b" ."No.""#, "No.", json!("x1234")),
+        (r#"compute ."Price [EUR]" = .d + 1"#, "Price [EUR]", json!(2)),
+    ] {
+        let transform = Transform::parse(step).expect(step);
+        let mut item = Item::new(input.clone(), 0);
+        assert_eq!(transform.apply(&mut item, &customers()), Ok(true), "{step}");
+        assert_eq!(item.json().expect("JSON")[field], expected, "{step}");
+        assert_eq!(transform.warning(), None, "{step}");
+    }
+    let warning = Transform::parse("mask .Card Number").expect("valid").warning();
+    assert!(warning.is_some_and(|it| it.contains("masks only the text `Number`")));
 }
 
 #[test]

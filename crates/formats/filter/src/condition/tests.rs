@@ -1,0 +1,106 @@
+//! Tests of parsing and evaluating conditions.
+
+use super::*;
+
+fn holds_for(condition: &Condition, key: Option<&str>, value: &str) -> bool {
+    let header = |name: &[u8]| (name == b"source").then_some(&b"web"[..]);
+    let parts = |value| RecordView {
+        topic: "orders",
+        partition: 3,
+        offset: 17,
+        timestamp: 1_777_716_000_000,
+        key: key.map(str::as_bytes),
+        value,
+        header: &header,
+    };
+    let holds = condition.holds(&parts(Content::Bytes(value.as_bytes())));
+    if let Ok(json) = serde_json::from_str::<Value>(value) {
+        let by_json = condition.holds(&parts(Content::Json(&json)));
+        assert_eq!(holds, by_json, "{condition:?}");
+    }
+    holds
+}
+
+const ORDER: &str =
+    r#"{"customer":{"id":42,"name":"Zoë"},"total":19.5,"items":[{"sku":"a-1"}],"note":null}"#;
+
+fn holds(condition: &str) -> bool {
+    holds_for(&Condition::parse(condition, false).expect(condition), Some("eu-7"), ORDER)
+}
+
+#[test]
+fn conditions_can_match_every_part_of_a_record() {
+    for condition in [
+        "key = eu-7",
+        "key ~ ^eu-",
+        "value ~ 'sku'",
+        "topic = orders",
+        "partition = 3 and offset >= 17 and offset < 18",
+        "timestamp > 1777715999999",
+        "size > 10",
+        "header.source = web",
+        ".customer.id = 42",
+        ".customer.id == 42.0",
+        "value.customer.name = 'Zoë'",
+        ".total > 19 && .total < 20",
+        ".items[0].sku = a-1",
+        ".items",
+        "not .items[1]",
+        ".note = null",
+        ".missing = null and .customer != null",
+        ".missing != 5",
+        "!(key = a || key = b)",
+        "key = a OR key",
+        r#"."customer".'name' = "Zoë" and header."source" = web"#,
+        ".items[].sku = a-1 and .items[*].sku != b and not .customer[].id",
+        ".customer.id in (1,42) and key in ('a, b', eu-7) and .note in (null)",
+        "key not in (a, 'b')",
+    ] {
+        assert!(holds(condition), "{condition}");
+        assert!(!holds(&format!("not ({condition})")), "not {condition}");
+    }
+}
+
+#[test]
+fn strings_and_missing_fields_are_unordered_against_numbers() {
+    for condition in [
+        "key > 5",
+        "key < 5",
+        ".missing < 5",
+        ".missing > 5",
+        ".missing ~ .*",
+        ".customer.name = 5",
+        "key.id",
+    ] {
+        assert!(!holds(condition), "{condition}");
+    }
+    let text = Condition::parse("value = '007'", false).expect("valid");
+    assert!(holds_for(&text, None, "007") && !holds_for(&text, None, "7"));
+    let number = Condition::parse("value = 7", false).expect("valid");
+    assert!(holds_for(&number, None, "007"));
+}
+
+#[test]
+fn syntax_errors_state_the_cause() {
+    for (condition, reason) in [
+        ("", "an operand is missing at the end"),
+        ("vlaue = 5", "`vlaue` is not an operand; did you mean value?"),
+        ("key =", "a value is missing after `=`"),
+        ("key => 5", "`=>` is none of = != < <= > >= ~ !~"),
+        ("(key", "a `)` is missing"),
+        ("key in (a b)", "`in` needs a list"),
+        ("key in ()", "`in` needs a list"),
+        (".'a b = 1", "the closing ' is missing"),
+        ("key key", "unexpected `key`"),
+        ("key = 'a", "the closing ' is missing"),
+        ("header = a", "`header` needs a name: header.NAME"),
+        (".a..b", "invalid path `.a..b`: expected .name or [0]"),
+        ("key ~ '('", "invalid regular expression `(`"),
+    ] {
+        let failure = Condition::parse(condition, false).expect_err(condition);
+        assert!(failure.to_string().contains(reason), "{condition}: {failure}");
+        assert!(failure.to_string().contains("; example: "), "{condition}: {failure}");
+    }
+    let deep = "(".repeat(100_000);
+    assert!(Condition::parse(&deep, false).expect_err("deep").to_string().contains("too deep"));
+}
