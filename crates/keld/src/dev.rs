@@ -25,6 +25,10 @@ const TIERING_OPTIONS: [(&str, &str); 3] = [
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "4"),
 ];
 
+/// The HTTP listeners of a single node with `--port 0`.
+const FREE_LISTENERS: [(&str, &str); 2] =
+    [("keld.http.listeners", "127.0.0.1:0"), ("keld.registry.listeners", "http://127.0.0.1:0")];
+
 /// Runs a broker or a cluster for development, without configuration and with its data in one
 /// directory.
 #[derive(Debug, Parser)]
@@ -34,7 +38,7 @@ const TIERING_OPTIONS: [(&str, &str); 3] = [
     after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, one process each"
 )]
 struct Arguments {
-    /// The client port of the first node; 0 picks free ports.
+    /// The client port of the first node; 0 picks free ports, also for the console and the registry.
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
     /// Number of nodes. Each is a process with both roles, on the next port.
@@ -104,6 +108,11 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
              with --data",
             directory.display()
         );
+        if arguments.port == 0 {
+            // First, so that --override wins.
+            let listeners = FREE_LISTENERS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            options.splice(..0, listeners);
+        }
         let port = if arguments.port == 0 { free_port()? } else { arguments.port };
         let node = LocalNode { directory, port, controller_port: free_port()?, options };
         runtime.block_on(serve(node, env, sql_port))
