@@ -306,6 +306,11 @@ const start = async () => {
     event.preventDefault();
     toast(event.reason.message);
   });
+  // The fragment holds the route, so the link must not change it.
+  document.querySelector('a.skip').addEventListener('click', (event) => {
+    event.preventDefault();
+    main.focus();
+  });
   window.addEventListener('hashchange', () => now && open());
   for (;;) {
     try {

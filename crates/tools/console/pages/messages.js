@@ -19,8 +19,14 @@ const WAYS = [['newest', 'Newest first'], ['live', 'Live tail'], ['beginning', '
 
 const id = (record) => `${record.partition}:${record.offset}`;
 
+/** A share group's dead letter has no value unless the group copies its records. */
+const missingValue = (record) => {
+  const [topic, partition, offset] = ['topic', 'partition', 'offset'].map((name) => record.headers.find((header) => header.key === `__dlq.errors.${name}`)?.value);
+  return topic ? `dead letter for ${topic}-${partition} at offset ${offset}` : 'null (tombstone)';
+};
+
 const preview = (record, name) => {
-  if (record[name] === null) return h('i.quiet', name === 'value' ? 'null (tombstone)' : 'null');
+  if (record[name] === null) return h('i.quiet', name === 'value' ? missingValue(record) : 'null');
   if (record[name] === '') return h('i.quiet', 'empty');
   const data = binary(record[name], record[`${name}_base64`]);
   if (!data) return line(record[name]);

@@ -3,6 +3,7 @@
 import { change as post } from './api.js';
 import { h } from './dom.js';
 import { count, counted } from './format.js';
+import { warnings } from './link_promote.js';
 import { dialog, field, icon, input, select, table } from './parts.js';
 
 /** @typedef {{ topic: string, partition: number, from: number | null, to: number }} OffsetChange */
@@ -30,6 +31,10 @@ const position = ({ to, at }) => {
   if (/^[-+]?\d+$/.test(at.trim()) !== (to === 'offset')) throw new Error(to === 'offset' ? `“${at}” is not an offset.` : `“${at}” needs a unit, such as 2h or 3d.`);
   return at.trim();
 };
+
+/** The warnings among a preview's notes. The other notes are for the command line.
+ * @param {string} [said] */
+export const previewWarnings = (said = '') => warnings(said.split('\n').filter((note) => note.startsWith('warning: ')).join('\n'));
 
 /** @param {OffsetChange[]} changes */
 const changeTable = (changes) => [
@@ -78,8 +83,9 @@ export const resetOffsets = (visit, { group, members, partitions }, only) => {
       const partition = parsePartitions(typed.partitions);
       if (partition.length > 0 && !typed.topic && topics.length > 1) throw new Error('Choose the topic of these partitions.');
       const request = { group, topic: typed.topic.trim() || null, partition, to: position(typed) };
+      const { answer, said } = await post('groups/reset', { ...request, limit: ALL_ROWS });
       /** @type {OffsetChange[]} */
-      const changes = (await post('groups/reset', { ...request, limit: ALL_ROWS })).answer;
+      const changes = answer;
       // The new offsets are not compared, because the end of a busy topic moves all the time.
       const current = { request: JSON.stringify(request), committed: JSON.stringify(changes.map((row) => [row.topic, row.partition, row.from])) };
       const isSameRequest = previewed?.request === current.request;
@@ -88,7 +94,7 @@ export const resetOffsets = (visit, { group, members, partitions }, only) => {
         return true;
       }
       previewed = current;
-      preview.replaceChildren(h('p', isSameRequest ? 'The offsets changed after the last preview. Review the new values:' : 'Review the new offsets:'), ...changeTable(changes));
+      preview.replaceChildren(h('p', isSameRequest ? 'The offsets changed after the last preview. Review the new values:' : 'Review the new offsets:'), ...previewWarnings(said), ...changeTable(changes));
       /** @type {Element} */ (form.querySelector('button.primary')).textContent = 'Reset offsets';
       return false;
     },

@@ -5,6 +5,7 @@ import { h } from './dom.js';
 import { bytes, count, counted, rate } from './format.js';
 import { messages } from './messages.js';
 import { badge, button, dialog, field, filter, input, pager, remedy, replica, spark, table, tabs, title, to } from './parts.js';
+import { previewWarnings } from './reset_offsets.js';
 import { loadConfigs, loadTiering, topicFacts } from './topic_facts.js';
 import { whyOf } from './why.js';
 
@@ -156,9 +157,9 @@ const trim = (visit, name) => {
         await visit.change('topics/trim', { ...given, execute: true }, (rows) => `Deleted ${gone(rows)}`);
         return true;
       }
-      const { answer } = await post('topics/trim', given);
+      const { answer, said } = await post('topics/trim', given);
       seen = place;
-      preview.replaceChildren(h('p', `At the current offsets, ${gone(answer)} will be permanently deleted.`));
+      preview.replaceChildren(h('p', `At the current offsets, ${gone(answer)} will be permanently deleted.`), ...previewWarnings(said));
       form.querySelector('button.primary').textContent = 'Delete records';
       return false;
     },

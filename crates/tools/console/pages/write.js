@@ -78,8 +78,8 @@ export const write = (visit, topic, record) => {
     heading: record ? `Republish record to ${topic}` : `Produce record to ${topic}`,
     action: 'Produce',
     fields: [
-      record && h('p.quiet', 'Fields that you do not edit are copied byte for byte.'),
-      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'Automatic' })), check('hasKey', stored.key !== null, 'Include a key')),
+      record && h('p.quiet', 'Fields that you do not edit are copied byte for byte. The record keeps its partition unless you edit the key or the partition.'),
+      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'Automatic', value: stored.partition })), check('hasKey', stored.key !== null, 'Include a key')),
       key.field,
       key.hasSchema && check('keyBySchema', true, `Serialize an edited JSON key with the latest schema of ${topic}-key`),
       value.field,
@@ -93,8 +93,10 @@ export const write = (visit, topic, record) => {
       const hasValue = typed.isNull !== 'on' || (Boolean(record) && stored.value === null && value.isEdited());
       const [ownKey, keyBySchema] = hasKey ? key.sent(typed.keyBySchema === 'on') : [{ key: null }, false];
       const [ownValue, bySchema] = hasValue ? value.sent(typed.bySchema === 'on') : [{ value: null }, false];
+      // The partition of the original is right only for its key.
+      const isByKey = typed.partition === '' || (key.isEdited() && typed.partition === String(stored.partition));
       const sent = {
-        ...(typed.partition === '' ? {} : { partition: Number(typed.partition) }),
+        ...(isByKey ? {} : { partition: Number(typed.partition) }),
         ...ownKey,
         ...ownValue,
         headers: headers.value.split('\n').filter((text) => text.trim()).map(headerOf),
