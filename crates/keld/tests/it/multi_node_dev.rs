@@ -324,3 +324,15 @@ fn a_drain_that_would_reduce_the_replication_factor_is_rejected_up_front() {
     });
     nodes.interrupt();
 }
+
+#[test]
+fn a_renamed_topic_keeps_its_replication_factor() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let nodes = Nodes::start(dir.path(), 2);
+    nodes.ok("topic create orders -p 2 -r 1");
+    nodes.produce("orders", 10);
+
+    assert!(nodes.ok("topic rename orders purchases").contains("with 10 records"));
+    let described = nodes.until("kafka-topics --describe --topic purchases", |is_ok, _| is_ok);
+    assert!(described.contains("ReplicationFactor: 1"), "the default is 2: {described}");
+}

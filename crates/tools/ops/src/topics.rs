@@ -5,10 +5,12 @@ pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;
 pub mod deleted;
+pub mod rename;
 mod system_topics;
 pub mod tiering;
 pub mod undelete;
 pub mod usage;
+mod write_fence;
 
 pub use self::basic_operations::{
     CreateRequest, CreatedTopic, DeletedTopic, PartitionInfo, TopicSummary, create, delete,

@@ -201,7 +201,7 @@ async fn prepare(
 }
 
 /// Creates a topic from saved metadata and returns its partition count.
-pub(crate) async fn create(
+async fn create(
     admin: &Admin,
     name: &TopicName,
     saved: &SavedTopic,
@@ -260,7 +260,7 @@ async fn cursors(
 }
 
 /// Sets `message.timestamp.type`. Call this after loading the records.
-pub(crate) async fn set_timestamp_type(admin: &Admin, name: &TopicName, kind: &str) -> Outcome {
+async fn set_timestamp_type(admin: &Admin, name: &TopicName, kind: &str) -> Outcome {
     let resource = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     let change = vec![(TIMESTAMP_TYPE.to_owned(), ConfigOperation::Set(kind.to_owned()))];
     for result in admin.alter_configs(&[(resource, change)].into(), false).await?.into_values() {

@@ -1,80 +1,58 @@
-//! Copies a topic, or renames one that has no traffic.
-//!
-//! Brokers cannot rename a topic. Its batches and committed offsets are copied to a new topic, and
-//! only then is the old one deleted. A failure before that leaves the old topic unchanged and
-//! deletes the new one.
+//! Copies a topic with its replication factor, configs and schemas. A failed copy is deleted.
+
+mod offset_translation;
+mod schemas;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use keld_client::{Admin, GroupOffset, OffsetSpec, SharedLog};
-use keld_record::RecordBatch;
-use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
+use keld_client::{
+    Admin, ConfigOperation, ConfigResource, ConfigResourceType, GroupOffset, NewTopic, OffsetSpec,
+    SharedLog,
+};
+use keld_record::{BatchBuilder, Compression, RecordBatch};
+use keld_types::{GroupId, IsolationLevel, LeaderEpoch, Offset, TopicName, TopicPartition};
 
-use super::consumer_groups;
+use self::offset_translation::OffsetTranslator;
 use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
-use crate::backup::load_archive::{self, TIMESTAMP_TYPE, set_timestamp_type};
+use crate::backup::load_archive::TIMESTAMP_TYPE;
 use crate::backup::save;
 use crate::command_error::{Failure, Outcome};
 use crate::kafka_error_messages::kafka_message;
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shared_reports::Done;
-use crate::text_formatting::{grouped_plural, plural};
+use crate::start_positions::offsets;
+use crate::text_formatting::grouped_plural;
 
-type Ends = BTreeMap<TopicPartition, i64>;
+/// The configs that the copy gets after its records, because they would reject or change records
+/// that were written earlier.
+const DEFERRED_CONFIGS: [&str; 5] = [
+    TIMESTAMP_TYPE,
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.difference.max.ms",
+    schemas::VALIDATION,
+];
 
 /// The committed offsets for a topic, by group.
-type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
+pub(super) type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
 
-/// Renames a topic that has no active producers or consumers, by copying its records to a new
-/// topic. The groups' committed offsets are translated to the new topic's offsets.
-pub async fn rename(
-    admin: &Admin,
-    from: &TopicName,
-    to: &TopicName,
-    monitor: &mut dyn Monitor,
-) -> Result<Done, Failure> {
-    let (saved, _) = save::describe(admin, from).await?;
-    let committed = committed(admin, from).await?;
-    let before = ends(admin, from).await?;
-    load_archive::create(admin, to, &saved, None).await?;
-    let mut stop = monitor.stop_handle()?;
-    let copy = async {
-        let copied = copy_records(monitor, admin, to, &before, &committed).await?;
-        if ends(admin, from).await? != before {
-            return Err(Failure::failed(format!("a producer is writing to {from}")));
-        }
-        for (group, offsets) in &copied.offsets {
-            for (partition, result) in admin.alter_group_offsets(group, offsets).await? {
-                result.map_err(|error| {
-                    Failure::failed(format!(
-                        "group {group}, {partition}: {}",
-                        kafka_message(&error)
-                    ))
-                })?;
-            }
-        }
-        if let Some(kind) = saved.configs.get(TIMESTAMP_TYPE) {
-            set_timestamp_type(admin, to, kind).await?;
-        }
-        Ok(copied)
-    };
-    let copied = tokio::select! {
-        copied = copy => copied,
-        () = stop.requested() => Err(Failure::failed("interrupted")),
-    };
-    let copied = match copied {
-        Ok(copied) => copied,
-        Err(failure) => {
-            delete(admin, to).await?;
-            let message = format!("topic {from} was not renamed: {}", failure.message());
-            return Err(Failure::failed(message)
-                .with_hint("stop its producers and consumers, then try again"));
-        }
-    };
-    delete(admin, from).await?;
-    let records = grouped_plural(copied.records, "record");
-    let groups = plural(copied.offsets.len(), "group");
-    Ok(Done::new(format!("renamed {from} to {to}, with {records} and the offsets of {groups}")))
+/// A topic to copy, as it was when the copy began.
+#[derive(Debug)]
+pub(super) struct SourceTopic {
+    pub(super) name: TopicName,
+    /// The topic's config overrides.
+    pub(super) configs: BTreeMap<String, String>,
+    pub(super) ranges: BTreeMap<TopicPartition, Range<i64>>,
+    replication_factor: usize,
+    uses_log_append_time: bool,
+}
+
+/// The outcome of a copy.
+pub(super) struct Copied {
+    pub(super) records: u64,
+    /// The committed offsets, translated to the copy.
+    pub(super) offsets: Committed,
 }
 
 /// Copies a topic's records to another topic, up to the end offsets that it has now.
@@ -84,215 +62,213 @@ pub async fn copy(
     to: &TopicName,
     monitor: &mut dyn Monitor,
 ) -> Result<Done, Failure> {
-    let (saved, _) = save::describe(admin, from).await?;
-    let ends = ends(admin, from).await?;
-    load_archive::create(admin, to, &saved, None).await?;
-    let mut stop = monitor.stop_handle()?;
-    let no_offsets = Committed::new();
-    let copied = tokio::select! {
-        copied = copy_records(monitor, admin, to, &ends, &no_offsets) => copied,
-        () = stop.requested() => Err(Failure::failed("interrupted")),
-    };
-    let copied = match copied {
-        Ok(copied) => copied,
-        Err(failure) => {
-            delete(admin, to).await?;
-            return Err(failure);
-        }
-    };
-    if let Some(kind) = saved.configs.get(TIMESTAMP_TYPE) {
-        set_timestamp_type(admin, to, kind).await?;
-    }
+    let source = SourceTopic::describe(admin, from).await?;
+    let copied = source.copy_to(admin, to, &Committed::new(), monitor).await?;
     let records = grouped_plural(copied.records, "record");
     Ok(Done::new(format!("copied {records} from {from} to {to}")))
 }
 
-async fn delete(admin: &Admin, name: &TopicName) -> Outcome {
+impl SourceTopic {
+    /// Fails if a transaction is open in the topic.
+    pub(super) async fn describe(admin: &Admin, name: &TopicName) -> Result<Self, Failure> {
+        let (saved, topic) = save::describe(admin, name).await?;
+        let partitions = topic.partitions.iter();
+        let partitions: Vec<TopicPartition> =
+            partitions.map(|it| TopicPartition::new(name.clone(), it.index)).collect();
+        // A partition that is being moved has additional replicas.
+        let replication_factor = topic.partitions.iter().map(|it| it.replicas.len()).min();
+        let timestamp_type = admin.describe_config(&[resource(name)], TIMESTAMP_TYPE).await?;
+
+        let all = IsolationLevel::ReadUncommitted;
+        let starts = offsets(admin, &partitions, OffsetSpec::Earliest, all).await?;
+        let ends = offsets(admin, &partitions, OffsetSpec::Latest, all).await?;
+        let stable =
+            offsets(admin, &partitions, OffsetSpec::Latest, IsolationLevel::ReadCommitted).await?;
+        let mut ranges = BTreeMap::new();
+        for (partition, end) in ends {
+            if stable.get(&partition).is_none_or(|stable| *stable < end) {
+                return Err(Failure::failed(format!("a transaction is open in {partition}"))
+                    .with_hint("`keld transaction list --state Ongoing` shows its producer"));
+            }
+            let start = starts.get(&partition).copied().unwrap_or(0);
+            ranges.insert(partition, start..end);
+        }
+
+        Ok(Self {
+            name: name.clone(),
+            configs: saved.configs,
+            ranges,
+            replication_factor: replication_factor.unwrap_or(1),
+            uses_log_append_time: timestamp_type
+                .values()
+                .any(|entry| entry.value.as_deref() == Some("LogAppendTime")),
+        })
+    }
+
+    /// Creates the topic `to` and fills it. If that fails, the new topic is deleted.
+    pub(super) async fn copy_to(
+        &self,
+        admin: &Admin,
+        to: &TopicName,
+        committed: &Committed,
+        monitor: &mut dyn Monitor,
+    ) -> Result<Copied, Failure> {
+        let mut stop = monitor.stop_handle()?;
+        let deferred = self.create(admin, to).await?;
+
+        let fill = async {
+            schemas::copy(admin, (&self.name, to), &self.configs, monitor).await?;
+            let copied = self.copy_records(admin, to, committed, monitor).await?;
+            if !deferred.is_empty() {
+                let changes = BTreeMap::from([(resource(to), deferred)]);
+                for result in admin.alter_configs(&changes, false).await?.into_values() {
+                    result.map_err(|error| Failure::of_topic(to, &error))?;
+                }
+            }
+            Ok(copied)
+        };
+        let copied = tokio::select! {
+            copied = Box::pin(fill) => copied,
+            () = stop.requested() => Err(Failure::failed("interrupted")),
+        };
+        match copied {
+            Ok(copied) => Ok(copied),
+            Err(failure) => Err(discard(admin, to, failure).await),
+        }
+    }
+
+    /// Creates the empty copy. Returns the config changes that are due after its records.
+    async fn create(
+        &self,
+        admin: &Admin,
+        name: &TopicName,
+    ) -> Result<Vec<(String, ConfigOperation)>, Failure> {
+        let mut topic = NewTopic::new(name.clone());
+        topic.partitions = i32::try_from(self.ranges.len()).ok();
+        topic.replication_factor = i16::try_from(self.replication_factor).ok();
+        topic.configs.clone_from(&self.configs);
+
+        let mut deferred = Vec::new();
+        for config in DEFERRED_CONFIGS {
+            let is_overridden = config == TIMESTAMP_TYPE && self.uses_log_append_time;
+            match topic.configs.remove(config) {
+                Some(value) => deferred.push((config.to_owned(), ConfigOperation::Set(value))),
+                None if is_overridden => {
+                    deferred.push((config.to_owned(), ConfigOperation::Delete))
+                }
+                None => {}
+            }
+        }
+        if self.uses_log_append_time || self.configs.contains_key(TIMESTAMP_TYPE) {
+            // The brokers' default may be `LogAppendTime`.
+            topic.configs.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
+        }
+
+        for result in admin.create_topics(&[topic], false).await?.into_values() {
+            result.map_err(|error| {
+                Failure::failed(format!("cannot create topic {name}: {}", kafka_message(&error)))
+            })?;
+        }
+        Ok(deferred)
+    }
+
+    async fn copy_records(
+        &self,
+        admin: &Admin,
+        to: &TopicName,
+        committed: &Committed,
+        monitor: &mut dyn Monitor,
+    ) -> Result<Copied, Failure> {
+        let cursors = self.ranges.keys().map(|it| (it.partition.get(), PartitionCursor::default()));
+        let mut writer = BatchWriter::new(admin, to.clone(), cursors.collect()).await?;
+        monitor.start_phase();
+        let total: u64 = self.ranges.values().map(|range| range.end.abs_diff(range.start)).sum();
+
+        let mut moved = BTreeMap::new();
+        let mut done = 0;
+        for (partition, range) in &self.ranges {
+            let log = SharedLog::new(admin.client(), partition.clone());
+            let offsets = committed.values().filter_map(|offsets| offsets.get(partition));
+            let mut offsets = OffsetTranslator::new(offsets.map(|offset| offset.offset.get()));
+            let mut at = range.start;
+            while at < range.end {
+                let read = log.stored_batches(Offset::new(at)).await?;
+                if read.next.get() <= at {
+                    return Err(Failure::failed(format!(
+                        "{partition} returned no records at offset {at}"
+                    )));
+                }
+                let mut batches = Vec::new();
+                for batch in read.batches {
+                    batches.extend(records_from(batch, at)?);
+                }
+                batches.iter().try_for_each(|batch| offsets.pass(batch))?;
+                writer.take(partition.partition.get(), &batches).await?;
+
+                done += read.next.get().abs_diff(at);
+                at = read.next.get();
+                monitor.progress(PhaseProgress { label: "copying", done, total, bytes: None });
+            }
+            moved.insert(partition.clone(), offsets.finish());
+        }
+        writer.finish().await?;
+
+        let in_copy = |partition: &TopicPartition, offset: &GroupOffset| {
+            let translated = GroupOffset {
+                offset: Offset::new(*moved.get(partition)?.get(&offset.offset.get())?),
+                // The copy has its own leader epochs.
+                leader_epoch: LeaderEpoch::NONE,
+                metadata: offset.metadata.clone(),
+            };
+            Some((TopicPartition::new(to.clone(), partition.partition), translated))
+        };
+        let offsets = committed.iter().map(|(group, offsets)| {
+            let offsets = offsets.iter().filter_map(|(partition, it)| in_copy(partition, it));
+            (group.clone(), offsets.collect())
+        });
+        Ok(Copied { records: writer.records, offsets: offsets.collect() })
+    }
+}
+
+/// The records of `batch` from the offset `start` on, if it has any. The log start offset can be in
+/// the middle of a batch, and the records before it are deleted.
+fn records_from(batch: RecordBatch, start: i64) -> Result<Option<RecordBatch>, Failure> {
+    if batch.header().base_offset.get() >= start {
+        return Ok((batch.header().record_count > 0).then_some(batch));
+    }
+
+    let unreadable = |error: &dyn std::fmt::Display| Failure::failed(error.to_string());
+    let compression = batch.header().compression().unwrap_or(Compression::None);
+    let mut builder = None;
+    for record in batch.records().map_err(|error| unreadable(&error))? {
+        let record = record.map_err(|error| unreadable(&error))?;
+        if record.offset.get() >= start {
+            let new = || BatchBuilder::new(compression).base_offset(record.offset);
+            let appended = builder.get_or_insert_with(new).append_at(&record);
+            appended.map_err(|error| unreadable(&error))?;
+        }
+    }
+    builder.map(BatchBuilder::finish_batch).transpose().map_err(|error| unreadable(&error))
+}
+
+pub(super) fn resource(topic: &TopicName) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::Topic, topic.as_str())
+}
+
+pub(super) async fn delete(admin: &Admin, name: &TopicName) -> Outcome {
     for result in admin.delete_topics(std::slice::from_ref(name)).await?.into_values() {
         result.map_err(|error| Failure::of_topic(name, &error))?;
     }
     Ok(())
 }
 
-/// Fetches the committed offsets of every group that consumes `topic`. Fails if such a group has
-/// active members. Also fails for a share group, because it has more state than offsets.
-async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
-    let mut committed = Committed::new();
-    for reader in consumer_groups::find(admin, topic).await? {
-        let group = reader.group.group;
-        if reader.members > 0 || reader.group.group_type.eq_ignore_ascii_case("share") {
-            let message = format!("group {group} is consuming {topic}");
-            return Err(
-                Failure::failed(message).with_hint("stop or delete the group, then try again")
-            );
+/// Deletes the unfinished `copy` after `failure`, and returns the error to report.
+pub(super) async fn discard(admin: &Admin, copy: &TopicName, failure: Failure) -> Failure {
+    match delete(admin, copy).await {
+        Ok(()) => failure,
+        Err(_) => {
+            Failure::failed(format!("{}; the incomplete topic {copy} is left", failure.message()))
+                .with_hint(format!("run `keld topic delete {copy}` before you try again"))
         }
-        let offsets = admin.list_group_offsets(&group, None).await?.into_iter();
-        let offsets = offsets.filter(|(partition, _)| partition.topic == *topic);
-        let offsets = offsets.filter_map(|(partition, offset)| Some((partition, offset.ok()?)));
-        committed.insert(group, offsets.collect());
-    }
-    Ok(committed)
-}
-
-async fn ends(admin: &Admin, topic: &TopicName) -> Result<Ends, Failure> {
-    let described = admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic);
-    let partitions = described.and_then(Result::ok).map(|topic| topic.partitions);
-    let indexes = partitions.unwrap_or_default().into_iter().map(|partition| partition.index);
-    let wanted: BTreeMap<TopicPartition, OffsetSpec> = indexes
-        .map(|index| (TopicPartition::new(topic.clone(), index), OffsetSpec::Latest))
-        .collect();
-    let listed = |level| admin.list_offsets(&wanted, level);
-    let (mut ends, stable) = (Ends::new(), listed(IsolationLevel::ReadCommitted).await?);
-    for (partition, end) in listed(IsolationLevel::ReadUncommitted).await? {
-        let end = end?.offset.get();
-        let stable = stable.get(&partition).and_then(|found| found.as_ref().ok());
-        if stable.is_none_or(|stable| stable.offset.get() < end) {
-            return Err(Failure::failed(format!("a transaction is open in {partition}"))
-                .with_hint("`keld transaction list --state Ongoing` shows its producer"));
-        }
-        ends.insert(partition, end);
-    }
-    Ok(ends)
-}
-
-struct Copied {
-    records: u64,
-    offsets: Committed,
-}
-
-async fn copy_records(
-    monitor: &mut dyn Monitor,
-    admin: &Admin,
-    to: &TopicName,
-    ends: &Ends,
-    committed: &Committed,
-) -> Result<Copied, Failure> {
-    let cursors =
-        ends.keys().map(|partition| (partition.partition.get(), PartitionCursor::default()));
-    let mut writer = BatchWriter::new(admin, to.clone(), cursors.collect()).await?;
-    monitor.start_phase();
-    let all: u64 = ends.values().map(|end| u64::try_from(*end).unwrap_or(0)).sum();
-    let mut moved = BTreeMap::new();
-    let mut done = 0;
-    for (partition, end) in ends {
-        let log = SharedLog::new(admin.client(), partition.clone());
-        let offsets = committed.values().filter_map(|offsets| offsets.get(partition));
-        let mut offsets = OffsetTranslator::new(offsets.map(|offset| offset.offset.get()));
-        let mut at = 0;
-        while at < *end {
-            let read = log.stored_batches(Offset::new(at)).await?;
-            let mut batches = read.batches;
-            batches.retain(|batch| batch.header().record_count > 0);
-            batches.iter().try_for_each(|batch| offsets.pass(batch))?;
-            writer.take(partition.partition.get(), &batches).await?;
-            if read.next.get() <= at {
-                return Err(Failure::failed(format!(
-                    "{partition} returned no records at offset {at}"
-                )));
-            }
-            done += u64::try_from(read.next.get() - at).unwrap_or(0);
-            at = read.next.get();
-            monitor.progress(PhaseProgress { label: "copying", done, total: all, bytes: None });
-        }
-        moved.insert(partition.clone(), offsets.finish());
-    }
-    writer.finish().await?;
-    let in_copy = |partition: &TopicPartition, offset: &GroupOffset| {
-        let cursors = moved.get(partition)?;
-        let translated = cursors.get(&offset.offset.get())?;
-        let partition = TopicPartition::new(to.clone(), partition.partition);
-        Some((partition, GroupOffset { offset: Offset::new(*translated), ..offset.clone() }))
-    };
-    let offsets = committed.iter().map(|(group, offsets)| {
-        let offsets = offsets.iter().filter_map(|(partition, offset)| in_copy(partition, offset));
-        (group.clone(), offsets.collect())
-    });
-    Ok(Copied { records: writer.records, offsets: offsets.collect() })
-}
-
-/// Translates offsets of a partition to the matching offsets in a copy of that partition. The copy
-/// starts at offset 0 and has no gaps.
-#[derive(Debug, Default)]
-struct OffsetTranslator {
-    /// The original partition's offsets to translate, each with its offset in the copy once that is
-    /// known.
-    wanted: BTreeMap<i64, Option<i64>>,
-    /// The number of records copied so far.
-    next: i64,
-}
-
-impl OffsetTranslator {
-    fn new(wanted: impl Iterator<Item = i64>) -> Self {
-        Self { wanted: wanted.map(|offset| (offset, None)).collect(), next: 0 }
-    }
-
-    /// Processes one copied record batch: translates the requested offsets that fall within it, and
-    /// counts its records.
-    fn pass(&mut self, batch: &RecordBatch) -> Outcome {
-        let header = batch.header();
-        let (base, end) = (header.base_offset.get(), header.next_offset().get());
-        let count = i64::from(header.record_count);
-        let is_dense = end - base == count;
-        for (offset, translated) in
-            self.wanted.range_mut(..end).filter(|(_, translated)| translated.is_none())
-        {
-            let before = match *offset - base {
-                ..=0 => 0,
-                before if is_dense => before,
-                _ => {
-                    let unreadable =
-                        |error: keld_record::RecordError| Failure::failed(error.to_string());
-                    let mut before = 0;
-                    for record in batch.records().map_err(unreadable)? {
-                        before += i64::from(record.map_err(unreadable)?.offset.get() < *offset);
-                    }
-                    before
-                }
-            };
-            *translated = Some(self.next + before);
-        }
-        self.next += count;
-        Ok(())
-    }
-
-    /// Returns the mapping from original offsets to offsets in the copied partition. Offsets past
-    /// the last copied record map to the end of the copy.
-    fn finish(self) -> BTreeMap<i64, i64> {
-        let cursors = self.wanted.into_iter();
-        cursors.map(|(offset, translated)| (offset, translated.unwrap_or(self.next))).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use keld_record::{BatchBuilder, Compression, Record};
-
-    use super::*;
-
-    fn batch(offsets: &[i64]) -> RecordBatch {
-        let mut builder = BatchBuilder::new(Compression::None).base_offset(Offset::new(offsets[0]));
-        for offset in offsets {
-            let record = Record {
-                offset: Offset::new(*offset),
-                timestamp: 0,
-                key: None,
-                value: None,
-                headers: Vec::new(),
-            };
-            builder.append_at(&record).expect("grows");
-        }
-        builder.finish_batch().expect("records")
-    }
-
-    #[test]
-    fn committed_offsets_are_translated_across_compaction_gaps() {
-        let wanted = [0, 5, 6, 8, 9, 11, 14, 15, 20];
-        let mut offsets = OffsetTranslator::new(wanted.into_iter());
-        // Compaction removed the offsets before 5, between 7 and 10, and 13.
-        for batch in [batch(&[5, 6, 7]), batch(&[10, 11, 12, 14])] {
-            offsets.pass(&batch).expect("readable");
-        }
-        let cursors: Vec<i64> = offsets.finish().into_values().collect();
-        assert_eq!(cursors, [0, 0, 1, 3, 3, 4, 6, 7, 7]);
     }
 }

@@ -21,6 +21,7 @@ use serde::Serialize;
 use self::plan::Source;
 use self::topic_id_agreement::agreed_id;
 use super::deleted::{self, BrokerResponses, KeptTopic};
+use super::write_fence;
 use crate::command_error::{Failure, Outcome};
 use crate::hanging_transactions;
 use crate::kafka_error_messages::kafka_message;
@@ -201,6 +202,10 @@ async fn create(
         warnings.push(format!("the topic is no longer a mirror of the link {link}"));
     }
     topic.configs.retain(|key, _| !keld_links::is_link_option(key));
+    if write_fence::is_set(&topic.configs) {
+        topic.configs.remove(write_fence::CONFIG);
+        warnings.push(format!("the topic was renamed, which reset its {}", write_fence::CONFIG));
+    }
     let is_tiered = record.configs.get("remote.storage.enable");
     if is_tiered.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
         let old_name = TopicName::new(record.summary.topic.as_str());

@@ -1,0 +1,128 @@
+//! Registers a topic's schemas under the subjects of its copy. The schemas keep their IDs, so the
+//! copied records refer to them, and the old subjects stay.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, Schemas};
+use keld_types::TopicName;
+use serde_json::{Value, json};
+
+use crate::command_error::{Failure, Outcome};
+use crate::embedded_schema_registry::{SchemaRegistry, ask};
+use crate::progress_reporter::Monitor;
+use crate::subjects::{self, RegisteredSchema};
+
+/// The topic config that makes brokers check records against the topic's subjects.
+pub(super) const VALIDATION: &str = "keld.schema.validation";
+
+/// Copies the subjects. A failure is only a warning for a topic that does not validate records.
+pub(super) async fn copy(
+    admin: &Admin,
+    (from, to): (&TopicName, &TopicName),
+    configs: &BTreeMap<String, String>,
+    monitor: &mut dyn Monitor,
+) -> Outcome {
+    let has_record_subjects = configs.iter().any(|(name, value)| {
+        name.ends_with(".subject.name.strategy") && value.trim() == "topic-record"
+    });
+    let Err(failure) = copy_subjects(admin, (from, to), has_record_subjects).await else {
+        return Ok(());
+    };
+
+    let message = format!("cannot copy the schemas of {from} to {to}: {}", failure.message());
+    if configs.get(VALIDATION).is_some_and(|level| level.trim() != "none") {
+        return Err(Failure::failed(message).with_hint("`keld schema list` shows the subjects"));
+    }
+    monitor.note(&format!("warning: {message}"));
+    Ok(())
+}
+
+async fn copy_subjects(
+    admin: &Admin,
+    (from, to): (&TopicName, &TopicName),
+    has_record_subjects: bool,
+) -> Outcome {
+    // Opening the registry would create its topic in a cluster without schemas.
+    let mut known = Schemas::new(admin.client());
+    let mut suffixes = Vec::new();
+    for suffix in ["key", "value"] {
+        if known.latest(&format!("{from}-{suffix}")).await?.is_some() {
+            suffixes.push(suffix.to_owned());
+        }
+    }
+    if suffixes.is_empty() && !has_record_subjects {
+        return Ok(());
+    }
+
+    let registry = SchemaRegistry::connect(admin.client()).await?;
+    let all = subjects::list(&registry, false).await?;
+    if has_record_subjects {
+        let prefix = format!("{from}-");
+        let own = all.iter().filter_map(|schema| schema.subject()?.strip_prefix(&prefix));
+        // A record's name has no hyphen, so such a subject belongs to a topic with a longer name.
+        let own = own.filter(|name| !name.contains('-') && !["key", "value"].contains(name));
+        suffixes.extend(own.map(str::to_owned));
+    }
+
+    for suffix in suffixes {
+        let target = format!("{to}-{suffix}");
+        let present = match all.iter().any(|schema| schema.subject() == Some(&target)) {
+            true => subjects::versions(&registry, &target).await?,
+            false => Vec::new(),
+        };
+        copy_subject(&registry, (&format!("{from}-{suffix}"), &target), &present).await?;
+    }
+    Ok(())
+}
+
+/// Registers the versions of `source` under `target`, which has the versions `present`.
+async fn copy_subject(
+    registry: &SchemaRegistry,
+    (source, target): (&str, &str),
+    present: &[RegisteredSchema],
+) -> Outcome {
+    let versions = subjects::versions(registry, source).await?;
+    let is_present = |version: &RegisteredSchema| present.iter().any(|it| it.id() == version.id());
+    if versions.iter().all(is_present) {
+        return Ok(());
+    }
+    // An interrupted run leaves the first versions.
+    if !present.iter().zip(&versions).all(|(there, own)| there.id() == own.id()) {
+        return Err(Failure::failed(format!("subject {target} already has other schemas")));
+    }
+
+    // Earlier versions may have been registered under another compatibility level.
+    let has_history = versions.len() > 1;
+    if has_history {
+        subjects::compatibility_level(registry, Some(target), Some("NONE")).await?;
+    }
+    let registered = register(registry, target, &versions).await;
+    match ask(registry, "GET", &["config", source], &[], Value::Null).await {
+        Ok(config) if config["compatibilityLevel"].is_string() => {
+            let level = config["compatibilityLevel"].as_str();
+            subjects::compatibility_level(registry, Some(target), level).await?;
+        }
+        _ if has_history => {
+            ask(registry, "DELETE", &["config", target], &[], Value::Null).await?;
+        }
+        _ => {}
+    }
+    registered
+}
+
+async fn register(
+    registry: &SchemaRegistry,
+    subject: &str,
+    versions: &[RegisteredSchema],
+) -> Outcome {
+    for version in versions {
+        let stored = json!(version);
+        let fields = ["schema", "schemaType", "references", "metadata", "ruleSet"];
+        let body: serde_json::Map<String, Value> = fields
+            .into_iter()
+            .filter_map(|name| Some((name.to_owned(), stored.get(name)?.clone())))
+            .collect();
+        ask(registry, "POST", &["subjects", subject, "versions"], &[], body.into()).await?;
+    }
+    Ok(())
+}
