@@ -68,5 +68,6 @@ mod tests {
         for script in keld_cli::kafka_scripts() {
             assert!(crate::HELP.contains(script), "{script}");
         }
+        assert_eq!(crate::HELP.lines().find(|line| line.len() > 80), None);
     }
 }

@@ -56,7 +56,7 @@ Run a node:
 
 Work with a Keld or Apache Kafka cluster:
   console      serve the web console for one or more clusters
-  topic        create, list, describe, alter, delete and undelete topics
+  topic        create, list, describe, grow, delete and undelete topics
   produce      produce records from standard input or a file
   consume      consume or search records
   sql          query topics with SQL, and run live views
@@ -72,7 +72,7 @@ Work with a Keld or Apache Kafka cluster:
   cluster      inspect cluster health, drain and rebalance brokers
   why          diagnose a slow or blocked topic, group or client
   link         mirror another cluster, promote, fail over and fail back
-  restore      restore topics or a cluster from the object store of tiered storage
+  restore      restore topics or a cluster from the object store
   pipe         manage pipes: built-in source and sink connectors
   cert         generate certificates for testing TLS
   log          inspect a partition's log files
@@ -82,16 +82,18 @@ Work with a Keld or Apache Kafka cluster:
   man          generate man pages
 
 Kafka's scripts, with Kafka's flags (run as keld SCRIPT, or through a symlink):
-  kafka-topics, kafka-console-producer, kafka-console-consumer, kafka-consumer-groups,
-  kafka-configs, kafka-get-offsets, kafka-dump-log, kafka-reassign-partitions,
-  kafka-leader-election, kafka-metadata-quorum, kafka-features, kafka-cluster, kafka-log-dirs,
-  kafka-broker-api-versions, kafka-transactions, kafka-acls, kafka-delete-records, kafka-groups,
-  kafka-client-metrics, kafka-producer-perf-test, kafka-consumer-perf-test, kafka-e2e-latency,
-  kafka-share-groups, kafka-streams-groups, kafka-console-share-consumer,
-  kafka-verifiable-producer, kafka-verifiable-consumer, kafka-share-consumer-perf-test,
-  kafka-verifiable-share-consumer, kafka-streams-application-reset, kafka-metadata-shell,
-  kafka-replica-verification, kafka-delegation-tokens, kafka-jmx, kafka-storage,
-  kafka-server-start, kafka-server-stop
+  kafka-topics, kafka-console-producer, kafka-console-consumer,
+  kafka-consumer-groups, kafka-configs, kafka-get-offsets, kafka-dump-log,
+  kafka-reassign-partitions, kafka-leader-election, kafka-metadata-quorum,
+  kafka-features, kafka-cluster, kafka-log-dirs, kafka-broker-api-versions,
+  kafka-transactions, kafka-acls, kafka-delete-records, kafka-groups,
+  kafka-client-metrics, kafka-producer-perf-test, kafka-consumer-perf-test,
+  kafka-e2e-latency, kafka-share-groups, kafka-streams-groups,
+  kafka-console-share-consumer, kafka-verifiable-producer,
+  kafka-verifiable-consumer, kafka-share-consumer-perf-test,
+  kafka-verifiable-share-consumer, kafka-streams-application-reset,
+  kafka-metadata-shell, kafka-replica-verification, kafka-delegation-tokens,
+  kafka-jmx, kafka-storage, kafka-server-start, kafka-server-stop
 
 Example:
   keld dev

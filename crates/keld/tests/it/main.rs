@@ -15,10 +15,12 @@ mod link_promotion;
 mod metrics_reference;
 mod multi_node_dev;
 mod no_side_effects;
+mod no_silent_success;
 mod operations_docs;
 mod record_search;
 mod redrive;
 mod sql_executable;
+mod topic_rename;
 mod topics;
 mod user_errors;
 

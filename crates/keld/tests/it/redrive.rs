@@ -61,6 +61,8 @@ fn a_run_that_failed_halfway_is_completed_without_duplicates() {
     run(&dev, "topic create mail -p 1");
     reject(&dev, "jobs", 3);
     reject(&dev, "mail", 1);
+    let health = text(&keld(&["cluster", "health", "--json", "-b", &dev.address]).stdout);
+    assert!(health.contains(&format!("`keld {REDRIVE}`")), "{health}");
     run(&dev, "config set topic:mail max.message.bytes=10");
     let words: Vec<&str> = REDRIVE.split(' ').chain(["-b", &dev.address]).collect();
     assert!(!keld(&words).status.success(), "`mail` refuses its record");

@@ -48,7 +48,7 @@ use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
 pub(crate) const NAMES: [(&str, &str); 22] = [
-    ("topic", "Create, list, describe, alter and delete topics"),
+    ("topic", "Create, list, describe, grow and delete topics"),
     ("produce", "Produce records from standard input or a file"),
     ("consume", "Consume or search records"),
     ("sql", "Query topics with SQL, and run live views"),
@@ -81,7 +81,7 @@ struct Line {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Create, list, describe, alter and delete topics.
+    /// Create, list, describe, grow and delete topics.
     #[command(subcommand, after_help = topic::EXAMPLES)]
     Topic(topic::Topic),
     /// Produce records from standard input or a file.
@@ -314,11 +314,12 @@ const SETTINGS: [&str; 40] = [
 ];
 
 /// Properties that only one command reads, with that command's name.
-const COMMAND_SETTINGS: [(&str, &str); 4] = [
+const COMMAND_SETTINGS: [(&str, &str); 5] = [
     ("consume", "group.id"),
     ("consume", "partition.assignment.strategy"),
     ("consume", "share.acquire.mode"),
     ("produce", "allow.auto.create.topics"),
+    ("produce", "partitioner"),
 ];
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";

@@ -8,6 +8,7 @@ use keld_types::ErrorCode;
 use serde::Serialize;
 
 use crate::command_error::Failure;
+use crate::config_units::without_unit;
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_arguments::{meant, settings};
 
@@ -161,7 +162,7 @@ fn parse_setting(text: &str) -> Result<(String, ConfigOperation), Failure> {
     Ok(match (name.strip_suffix('+'), name.strip_suffix('-')) {
         (Some(name), _) => (name.to_owned(), ConfigOperation::Append(value)),
         (_, Some(name)) => (name.to_owned(), ConfigOperation::Subtract(value)),
-        (None, None) => (name.to_owned(), ConfigOperation::Set(value)),
+        (None, None) => (name.to_owned(), ConfigOperation::Set(without_unit(name, &value))),
     })
 }
 

@@ -25,7 +25,7 @@ pub(crate) use self::most_lagging::backlogs;
 pub(crate) use self::redrive::is_progress_group;
 pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
 pub use self::reset_offsets::{
-    OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
+    OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset,
 };
 use crate::command_error::Failure;
 use crate::shared_reports::Partial;

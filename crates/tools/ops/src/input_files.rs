@@ -1,6 +1,7 @@
 //! Reads user-written files such as configs, plans and lists. The text encoding is detected, and
 //! errors name the file.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use keld_config::{ConfigProviderEnv, Properties, Text, resolve};
@@ -47,6 +48,36 @@ pub fn properties(path: Option<&str>) -> Result<Properties, Failure> {
     resolve(&properties, &SURROUNDINGS).map_err(|error| Failure::failed(format!("{path}: {error}")))
 }
 
+/// Reads a pipe's file like [`properties`], but keeps the backslashes of regular expressions, such
+/// as `\d` and `\.`, which Java's rules drop.
+pub fn pipe_settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let invalid =
+        |error: &dyn std::fmt::Display| Failure::failed(format!("{}: {error}", path.display()));
+    let bytes = bytes(&path.to_string_lossy())?;
+    // Only this checks the encoding of keys and values.
+    Properties::read(bytes.clone()).map_err(|error| invalid(&error))?;
+
+    let text = Text::decode(bytes).map_err(|error| invalid(&error))?.text;
+    let properties = Properties::parse(&escape_patterns(&text)).map_err(|error| invalid(&error))?;
+    let resolved = resolve(&properties, &SURROUNDINGS).map_err(|error| invalid(&error))?;
+    Ok(resolved.as_map().clone())
+}
+
+/// Doubles each backslash that has a meaning in a regular expression, and none in a properties file.
+fn escape_patterns(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    let mut is_escape = false;
+    for letter in text.chars() {
+        let is_class = letter.is_ascii_alphanumeric() && !"tnrfu".contains(letter);
+        if is_escape && (is_class || ".+*?()[]{}|^$-".contains(letter)) {
+            escaped.push('\\');
+        }
+        escaped.push(letter);
+        is_escape = letter == '\\' && !is_escape;
+    }
+    escaped
+}
+
 fn bytes(path: &str) -> Result<Vec<u8>, Failure> {
     std::fs::read(Path::new(path))
         .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))
@@ -76,6 +107,14 @@ mod tests {
         std::fs::write(path, b"{}\n\"Jos\xe9\"").expect("written");
         let failure = text(path).expect_err("another encoding");
         assert!(failure.message().contains("client.properties: line 2 is not valid UTF-8"));
+    }
+
+    #[test]
+    fn a_pipe_file_keeps_the_backslashes_of_patterns() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let path = dir.path().join("pipe.properties");
+        std::fs::write(&path, concat!(r"a=\d\\d\.\\\w \", "\n", r"  \t\:\u00e9")).expect("written");
+        assert_eq!(pipe_settings(&path).expect("valid")["a"], concat!(r"\d\d\.\\w", " \t:é"));
     }
 
     #[test]

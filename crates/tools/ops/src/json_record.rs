@@ -3,6 +3,9 @@
 //! Keys, values and headers are JSON strings. Bytes that are not valid UTF-8 are also written to
 //! `key_base64` and `value_base64`, or `key_hex` and `value_hex`. Those fields take precedence when
 //! the line is read.
+//!
+//! The lines of `kcat -J` are read too. They have `payload`, `ts`, and a flat list of header names
+//! and values.
 
 use bytes::Bytes;
 use keld_client::{ConsumerRecord, ProducerRecord};
@@ -118,10 +121,17 @@ pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, LineError> {
 fn from_fields(object: &serde_json::Map<String, Value>, topic: &TopicName) -> Result<Line, String> {
     let mut record = ProducerRecord::new(topic.clone(), Bytes::new());
     record.key = get(object, "key")?.flatten();
-    record.value = get(object, "value")?.ok_or("`value` is missing; use null for a tombstone")?;
-    record.timestamp = number(object, "timestamp")?.filter(|timestamp| *timestamp >= 0);
+    let (value, timestamp) = match get(object, "value")? {
+        Some(value) => (Some(value), "timestamp"),
+        None => (get(object, "payload")?, "ts"),
+    };
+    record.value = value.ok_or("`value` is missing; use null for a tombstone")?;
+    record.timestamp = number(object, timestamp)?.filter(|timestamp| *timestamp >= 0);
     record.headers = match object.get("headers") {
         None | Some(Value::Null) => Vec::new(),
+        Some(Value::Array(flat)) if flat.first().is_some_and(Value::is_string) => {
+            flat.chunks(2).map(kcat_header).collect::<Result<_, _>>()?
+        }
         Some(Value::Array(headers)) => headers.iter().map(header).collect::<Result<_, _>>()?,
         Some(other) => return Err(format!("`headers` must be a list, found {}", shown(other))),
     };
@@ -137,6 +147,16 @@ fn header(value: &Value) -> Result<Header, String> {
     let object = value.as_object().ok_or("a header must be an object with `key` and `value`")?;
     let key = get(object, "key")?.flatten().ok_or("a header has no `key`")?;
     Ok(Header { key, value: get(object, "value")?.flatten() })
+}
+
+fn kcat_header(pair: &[Value]) -> Result<Header, String> {
+    match pair {
+        [Value::String(key), value @ (Value::String(_) | Value::Null)] => Ok(Header {
+            key: key.clone().into(),
+            value: value.as_str().map(|text| text.to_owned().into()),
+        }),
+        _ => Err("`headers` must alternate between names and values".to_owned()),
+    }
 }
 
 /// Reads the JSON field `name` as bytes. Returns `None` if the field is missing, and `Some(None)`

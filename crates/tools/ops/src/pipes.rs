@@ -6,6 +6,7 @@ pub mod iceberg_tables;
 mod status;
 mod test_with_sample;
 mod transform_preview;
+mod transform_warnings;
 mod validation;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ pub use self::status::{
 };
 pub use self::test_with_sample::{SampleTest, test_sample};
 pub use self::transform_preview::{Trace, TraceOutcome, TraceStep, trace};
+pub use self::transform_warnings::{new_pipe_warnings, transform_warnings};
 pub use self::validation::{FieldError, NewPipe, keep_secrets, redact_pair, validate};
 use crate::command_error::Failure;
 use crate::shared_reports::Done;

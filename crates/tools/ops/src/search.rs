@@ -50,6 +50,11 @@ impl Search {
         self.tests.reads_value_fields()
     }
 
+    /// Whether any condition of this record filter refers to a JSON field of the record key.
+    pub fn reads_key_fields(&self) -> bool {
+        self.tests.reads_key_fields()
+    }
+
     /// Whether `record` matches all patterns and conditions of this filter.
     pub fn finds(&self, record: &ConsumerRecord) -> bool {
         let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Zoned;
 use keld_client::{Admin, Consumer, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
 use crate::command_error::{Failure, Outcome};
 use crate::shared_arguments::joined;
-use crate::time_spec::utc_ms;
+use crate::text_formatting::plural;
+use crate::time_spec::{TimeSpec, utc_ms};
 
 /// A start position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,30 +28,43 @@ pub enum Start {
 }
 
 impl Start {
-    /// Parses a start position in a partition, in the syntax that `keld consume -o` and the other
-    /// subcommands share.
-    pub fn parse(text: &str) -> Result<Self, Failure> {
-        let unreadable = || {
-            Failure::usage(format!(
-                "invalid offset `{text}`: expected beginning, end, a number, -N from the end, or s@TIME"
-            ))
+    /// Parses a position in the syntax that `consume -o`, `group reset --to`, `topic trim --to` and
+    /// the console share. A plain number is always an offset. Relative times count from `now`.
+    pub fn parse(text: &str, now: &Zoned) -> Result<Self, Failure> {
+        let time = |text: &str| utc_ms(text).or_else(|| Some(TimeSpec::parse(text, now).ok()?.ms));
+        let start = match (text, text.strip_prefix("s@"), text.parse::<i64>()) {
+            ("beginning" | "earliest", ..) => Some(Self::Beginning),
+            ("end" | "latest" | "stored", ..) => Some(Self::End),
+            (_, Some(text), _) => text.parse().ok().or_else(|| time(text)).map(Self::Timestamp),
+            (_, None, Ok(offset @ 0..)) => Some(Self::At(offset)),
+            (_, None, Ok(back)) => Some(Self::FromEnd(back)),
+            (_, None, Err(_)) => time(text).map(|ms| Self::Timestamp(ms.max(0))),
         };
-        if let Some(time) = text.strip_prefix("s@") {
-            let ms = time.parse::<i64>().ok().or_else(|| utc_ms(time));
-            return Ok(Self::Timestamp(ms.ok_or_else(unreadable)?));
-        }
-        if let Some(ms) = utc_ms(text) {
-            return Ok(Self::Timestamp(ms));
-        }
-        Ok(match text {
-            "beginning" | "earliest" => Self::Beginning,
-            "end" | "latest" | "stored" => Self::End,
-            _ => match text.parse::<i64>().map_err(|_| unreadable())? {
-                offset if offset >= 0 => Self::At(offset),
-                back => Self::FromEnd(back),
-            },
+        start.ok_or_else(|| {
+            Failure::usage(format!(
+                "invalid offset `{text}`: expected earliest, latest, an offset, -N from the end, a \
+                 duration such as 2h, a time such as 2026-05-01T00:00:00Z, or s@MILLISECONDS"
+            ))
         })
     }
+}
+
+/// Returns a warning if `offset` is outside any of the partitions, which have the given start and
+/// end offsets.
+pub fn out_of_range<'a>(
+    offset: i64,
+    bounds: impl Iterator<Item = (&'a TopicPartition, (i64, i64))>,
+) -> Option<String> {
+    let mut outside = bounds.filter(|(_, (start, end))| !(*start..=*end).contains(&offset));
+    let (partition, (start, end)) = outside.next()?;
+    let others = match outside.count() {
+        0 => String::new(),
+        count => format!(", and outside {}", plural(count, "more partition")),
+    };
+    Some(format!(
+        "warning: offset {offset} is outside {partition}, which has offsets {start} to {end}\
+         {others}; the nearest offset is used instead"
+    ))
 }
 
 /// Returns the partitions of `topics`. If `only` is given, returns just the partition with that
@@ -245,15 +260,21 @@ mod tests {
 
     #[test]
     fn start_positions_are_parsed() {
-        let start = |text| Start::parse(text).expect("valid");
+        let now = crate::time_spec::now(100_000_000);
+        let start = |text| Start::parse(text, &now).expect("valid");
+        for day_ago in ["-P1D", "1d", "24h", "1 day", "s@1d"] {
+            assert_eq!(start(day_ago), Start::Timestamp(13_600_000), "{day_ago}");
+        }
+        assert_eq!(start("1970-01-01T00:00:01"), Start::Timestamp(1000));
+        assert_eq!(start("1777716000000"), Start::At(1_777_716_000_000));
         assert_eq!(start("beginning"), Start::Beginning);
         assert_eq!(start("5"), Start::At(5));
         assert_eq!(start("-5"), Start::FromEnd(-5));
         assert_eq!(start("s@7"), Start::Timestamp(7));
         assert_eq!(start("s@1970-01-01T00:00:01Z"), Start::Timestamp(1000));
         assert_eq!(start("1970-01-01T00:00:01Z"), Start::Timestamp(1000));
-        for bad in ["soon", "s@soon", ""] {
-            assert!(Start::parse(bad).is_err(), "{bad}");
+        for bad in ["soon", "s@soon", "", "-", "-Px"] {
+            assert!(Start::parse(bad, &now).is_err(), "{bad}");
         }
     }
 

@@ -4,6 +4,7 @@
 mod filtered_partition_scan;
 mod newest_records;
 mod share;
+mod start_offset;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,8 +50,9 @@ Examples:
 
 --grep and --where search from the beginning, or from --since or -o, and exit at the current end
 unless --follow is given. --where operands: key, value, topic, partition, offset, timestamp, size,
-header.NAME, and .FIELD.FIELD[0] of a JSON value. Operators: = != < <= > >=, ~ for a regular
-expression, and, or, not, parentheses.
+header.NAME, and .FIELD.FIELD[0] of a JSON value. Write .\"unit price\" for a name with spaces, and
+.items[].sku for any item. Operators: = != < <= > >=, ~ for a regular expression, in (a, b), and,
+or, not, parentheses.
 
 Formats: %t topic, %p partition, %o offset, %k key, %K its length, %s value, %S its length,
 %R its length in 4 bytes, %T timestamp, %h headers, %% percent, \\n \\t \\r \\0 \\xNN.";
@@ -71,8 +73,8 @@ pub(super) struct Consume {
     /// Partition to consume (default: all).
     #[arg(short, long, conflicts_with = "group")]
     partition: Option<i32>,
-    /// Start offset: beginning, end, stored, a number, -N from the end of each partition, or s@TIME
-    /// (epoch milliseconds or ISO 8601, UTC) [default: end]
+    /// Start offset: beginning, end, stored, a number, -N from the end of each partition, a
+    /// duration ago, or s@TIME (epoch milliseconds or ISO 8601, UTC) [default: end]
     #[arg(short, long, allow_hyphen_values = true)]
     offset: Vec<String>,
     /// Start time: 10m, 2h30m or 3d (ago), 14:30, yesterday, 2026-05-01. Local time unless a zone
@@ -125,6 +127,10 @@ pub(super) struct Consume {
     /// [default: raw]
     #[arg(long, value_parser = value_enums::value_format())]
     value_format: Option<ValueFormat>,
+    /// Key decoding, like --value-format. Without this option, a --where on fields of the key
+    /// decodes keys that have a schema [default: raw]
+    #[arg(long, value_parser = value_enums::value_format(), conflicts_with = "share")]
+    key_format: Option<ValueFormat>,
     /// Skip records of aborted and open transactions.
     #[arg(long)]
     read_committed: bool,
@@ -215,10 +221,12 @@ impl Consume {
             && (is_search || self.last.is_some() || until_ms.is_some());
         let setting = settings.get("auto.offset.reset").map(|it| it.trim().to_ascii_lowercase());
         let start = match (offset, since_ms) {
-            (Some(place), _) => Start::parse(place)?,
+            (Some(place), _) => Start::parse(place, &now)?,
             (None, Some(ms)) => Start::Timestamp(ms),
             (None, None) if looks_back => Start::Beginning,
-            (None, None) => setting.as_deref().map_or(Ok(Start::End), Start::parse)?,
+            (None, None) => {
+                setting.as_deref().map_or(Ok(Start::End), |text| Start::parse(text, &now))?
+            }
         };
         let is_ending = self.exit || self.last.is_some() || looks_back && start != Start::End;
         Ok(ReadRange { start, until_ms, is_ending })
@@ -295,10 +303,16 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     } else {
         BTreeMap::new()
     };
-    if verb.value_format.is_none() && search.as_ref().is_some_and(Search::reads_value_fields) {
-        // Decoding rules out the faster scan of raw batches, which only a bounded search uses.
-        let is_decoded = !range.is_ending || has_schemas(terminal, &client, &topics).await?;
-        verb.value_format = is_decoded.then_some(ValueFormat::Auto);
+    let needs_values =
+        verb.value_format.is_none() && search.as_ref().is_some_and(Search::reads_value_fields);
+    let needs_keys =
+        verb.key_format.is_none() && search.as_ref().is_some_and(Search::reads_key_fields);
+    // Decoding rules out the faster scan of raw batches, which only a bounded search uses.
+    if (needs_values || needs_keys)
+        && (!range.is_ending || has_schemas(terminal, &client, &topics).await?)
+    {
+        verb.value_format = verb.value_format.or(needs_values.then_some(ValueFormat::Auto));
+        verb.key_format = verb.key_format.or(needs_keys.then_some(ValueFormat::Auto));
     }
     let mut consumer = new_consumer(&client, config, &settings)?;
     if verb.group.is_some() {
@@ -306,8 +320,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
     } else {
         consumer.assign(partitions.iter().cloned())?;
         position(&mut consumer, &admin, &partitions, (range.start, isolation)).await?;
+        if let Start::At(offset) = range.start {
+            start_offset::keep_in_range(terminal, &admin, &mut consumer, offset).await?;
+        }
     }
-    let schemas = Schemas::new(&client, verb.value_format());
+    let schemas = Schemas::new(&client, verb.value_format())
+        .or_else(|| Schemas::new(&client, verb.key_format.unwrap_or_default()));
     let mut stop = Stop::on_signals(env)?;
     let scan = ScanTotals {
         is_reported: search.is_some(),
@@ -434,7 +452,7 @@ impl Reading<'_> {
         }
     }
 
-    /// Polls records and decodes their values.
+    /// Polls records and decodes their keys and values.
     async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, Failure> {
         let mut records = self.receiving.consumer.poll(Duration::from_millis(500)).await?;
         self.scan.records += records.len() as u64;
@@ -442,9 +460,11 @@ impl Reading<'_> {
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
         if let Some(schemas) = &mut self.schemas {
             for record in &mut records {
-                if let Some(value) = &record.value {
-                    let shown = schemas.shown(self.verb.value_format(), value.clone()).await?;
-                    record.value = Some(shown);
+                let key = (&mut record.key, self.verb.key_format.unwrap_or_default());
+                for (data, format) in [key, (&mut record.value, self.verb.value_format())] {
+                    if let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) {
+                        *data = schemas.shown(format, data.clone()).await?;
+                    }
                 }
             }
         }

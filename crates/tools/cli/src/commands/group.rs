@@ -130,8 +130,8 @@ pub(super) struct Reset {
     /// Reset only this partition (repeatable).
     #[arg(short, long)]
     partition: Vec<i32>,
-    /// Target: earliest, latest, an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), or
-    /// a duration ago (2h, 3d).
+    /// Target: earliest, latest, an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), a
+    /// duration ago (2h, 3d), or s@MILLISECONDS.
     #[arg(long, allow_hyphen_values = true)]
     to: String,
     /// Apply the new offsets.
@@ -240,6 +240,7 @@ async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
     let (group, topics) = (GroupId::new(group), topics.any()?);
     let request = ResetRequest { group, topics, partitions: partition, to };
     let plan = groups::plan_reset(&admin, &request).await?;
+    plan.notes.iter().for_each(|note| terminal.error(note));
     if execute {
         connect.confirm(terminal, &action)?;
         plan.apply(&admin).await?;

@@ -146,12 +146,12 @@ fn definition(
     may_be_file: bool,
 ) -> Result<(String, BTreeMap<String, String>), Failure> {
     let path = Path::new(file);
-    let is_file =
-        may_be_file && (path.exists() || file.contains('/') || file.ends_with(".properties"));
+    let exists = path.exists() && !path.is_dir();
+    let is_file = may_be_file && (exists || file.contains('/') || file.ends_with(".properties"));
     let (name, mut all) = match is_file {
         true => {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            (name, input_files::properties(Some(file))?.as_map().clone())
+            (name, input_files::pipe_settings(path)?)
         }
         false if settings.is_empty() => {
             return Err(Failure::failed(format!("file {file} does not exist"))
@@ -184,7 +184,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
             if !no_check {
                 postgres::check(terminal, &admin, &name, &settings).await?;
             }
-            let created = pipes::create(&admin, NewPipe { name, settings, replace }).await?;
+            let new = NewPipe { name, settings, replace };
+            for warning in pipes::new_pipe_warnings(&admin, &new).await {
+                terminal.error(warning);
+            }
+            let created = pipes::create(&admin, new).await?;
             shown.done(terminal, &created.done);
             if let Some(hint) = created.hint {
                 terminal.error(hint);

@@ -1,26 +1,32 @@
 //! `keld produce`: records from standard input or a file.
 
+mod destination;
+mod odd_rows;
 mod records;
 mod rows;
 
+use std::io::{BufRead, Read as _};
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use keld_client::{ProducerRecord, TransactionConfig};
+use keld_client::{Admin, ProducerRecord, TransactionConfig};
 use keld_env::Env;
 use keld_record::Header;
 use keld_types::{PartitionIndex, TransactionalId};
 use serde_json::json;
 
+use self::destination::Destination;
 use self::records::Records;
 use self::rows::{RowArgs, RowSender};
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{compression_at_level, producer_config};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kcat_format::unescape;
+use keld_ops::partitioners::Partitioner;
 use keld_ops::schema_serde::{Schemas, ValueFormat};
 use keld_ops::shared_arguments::number;
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::plural;
 use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::input::InputRecords;
@@ -36,12 +42,17 @@ Examples:
   keld produce orders --format csv --key-column id -f orders.csv   # a JSON object per row
   keld produce orders --format json -f orders.json   # a record per item of the array
   keld produce orders -k 42 -H source=cli -Z <<< ''  # a tombstone for key 42
+  keld produce orders -k 42 -Z -X partitioner=consistent_random <<< ''   # if librdkafka wrote it
+  keld produce images -k logo --whole -f logo.png    # the file as one record
   keld consume orders -o beginning -e -J > orders.json
   keld produce copy -J -f orders.json                # the same records, byte for byte
   keld produce orders -f orders.txt --transactional-id load   # the whole file or nothing
 
 Lines are written as raw bytes. The exception is a byte-order mark at the start of the input: a
 UTF-8 mark is removed, and input with a UTF-16 mark is converted to UTF-8.";
+
+/// The maximum size of the input with `--whole`, which bounds memory use.
+const WHOLE_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Debug, Args)]
 pub(super) struct Produce {
@@ -71,7 +82,10 @@ pub(super) struct Produce {
     /// Read this file instead of standard input.
     #[arg(short, long)]
     file: Option<String>,
-    /// Read JSON lines as written by `keld consume -J`: key, value, headers, timestamp.
+    /// Send the whole input as one record, byte for byte.
+    #[arg(long, conflicts_with_all = ["key_delimiter", "delimiter", "json", "format"])]
+    whole: bool,
+    /// Read JSON lines as written by `keld consume -J` or `kcat -J`: key, value, headers, timestamp.
     #[arg(short = 'J', long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null_empty"])]
     json: bool,
     /// With -J, keep each record's original partition number.
@@ -122,7 +136,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         [("-K", verb.key_delimiter.is_some()), ("-D", delimiter != b'\n'), ("-Z", verb.null_empty)];
     let line_flag = line_flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag));
     let row_options = verb.rows.options(line_flag)?;
-    let mut records = Records::new(&verb, template.clone())?;
+    let records = Records::new(&verb, template.clone())?;
     let settings = verb.connect.settings()?;
     let mut config = producer_config(&settings)?;
     if let Some(text) = verb.connect.given("allow.auto.create.topics") {
@@ -134,7 +148,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         config.compression = compression_at_level(&verb.compression, &settings)?;
     }
     let client = verb.connect.client(env, &settings)?;
-    let input: Box<dyn std::io::BufRead + Send> = match &verb.file {
+    let input: Box<dyn BufRead + Send> = match &verb.file {
         Some(path) => Box::new(std::io::BufReader::new(
             std::fs::File::open(path)
                 .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?,
@@ -144,6 +158,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
             None => return Ok(()),
         },
     };
+    let partitioner = verb.connect.given("partitioner").map(Partitioner::parse).transpose()?;
+    let admin = Admin::new(client.clone());
+    let mut destination = Destination::new(admin, topic.clone(), partitioner, config.create_topics);
     let subject = format!("{topic}-value");
     let row_schema = match row_options {
         Some(_) => rows::schema(&client, &subject, verb.value_format).await?,
@@ -162,23 +179,31 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
         }
     };
     let outcome = if let Some(options) = row_options {
-        let mut rows = RowSender::new(template, row_schema, id.is_some());
+        let mut rows =
+            RowSender::new(template, row_schema, id.is_some(), &verb.rows, &mut destination);
         let outcome = rows.send_all((terminal, env), input, options, &mut sending).await;
         rows.warnings().for_each(|warning| terminal.error(warning));
         outcome
     } else {
         let format = verb.value_format.unwrap_or_default();
         let by = Schemas::new(&client, format).map(|schemas| (schemas, format, subject));
-        let mut pieces = InputRecords::start(env, input, delimiter);
-        let outcome = send_all(terminal, &mut pieces, &mut records, &mut sending, by).await;
-        if let Some(warning) = records.warning() {
+        let mut lines = LineSender { records, destination: &mut destination, by };
+        let outcome = match verb.whole {
+            true => lines.send_whole(terminal, env, input, &mut sending).await,
+            false => {
+                let pieces = InputRecords::start(env, input, delimiter);
+                lines.send_all(terminal, pieces, &mut sending).await
+            }
+        };
+        if let Some(warning) = lines.records.warning() {
             terminal.error(warning);
         }
-        outcome.map(|()| !pieces.is_cut())
+        outcome
     };
     let written = sending.finish(terminal, matches!(outcome, Ok(true))).await;
     outcome?;
     let written = written?;
+    destination.warn(terminal).await;
     if verb.verbose {
         terminal.error(format!("wrote {} to {topic}", plural(written, "record")));
     }
@@ -190,23 +215,71 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
     Ok(())
 }
 
-async fn send_all(
-    terminal: &mut Terminal,
-    pieces: &mut InputRecords,
-    records: &mut Records<'_>,
-    sending: &mut DeliveryTracker,
-    mut by: Option<(Schemas, ValueFormat, String)>,
-) -> Outcome {
-    while let Some(piece) = pieces.next().await? {
-        if let Some(hint) = records.format_hint(&piece) {
-            terminal.error(hint);
-        }
-        if let Some(mut record) = records.read(piece)? {
-            if let (Some((schemas, format, subject)), Some(value)) = (&mut by, &record.value) {
-                record.value = Some(schemas.written(*format, subject, value).await?);
+/// Converts lines, or the whole input, to records and sends them.
+struct LineSender<'a> {
+    records: Records<'a>,
+    destination: &'a mut Destination,
+    /// The schemas, format and subject with which values are encoded.
+    by: Option<(Schemas, ValueFormat, String)>,
+}
+
+impl LineSender<'_> {
+    /// Sends each line. Returns false if a signal stopped it.
+    async fn send_all(
+        &mut self,
+        terminal: &mut Terminal,
+        mut pieces: InputRecords,
+        sending: &mut DeliveryTracker,
+    ) -> Result<bool, Failure> {
+        while let Some(piece) = pieces.next().await? {
+            if let Some(hint) = self.records.format_hint(&piece) {
+                terminal.error(hint);
             }
-            sending.send(terminal, record).await?;
+            self.send(terminal, piece, sending).await?;
         }
+        Ok(!pieces.is_cut())
     }
-    Ok(())
+
+    /// Sends `input` as one record. A part of it is never sent.
+    async fn send_whole(
+        &mut self,
+        terminal: &mut Terminal,
+        env: &Env,
+        input: Box<dyn BufRead + Send>,
+        sending: &mut DeliveryTracker,
+    ) -> Result<bool, Failure> {
+        let mut stop = Stop::on_signals(env)?;
+        let read = env.block("read input", move || {
+            let mut bytes = Vec::new();
+            input.take(WHOLE_BYTES_MAX + 1).read_to_end(&mut bytes).map(|_| bytes)
+        });
+        let bytes = tokio::select! {
+            biased;
+            () = stop.requested() => return Err(Failure::failed("interrupted; nothing was written")),
+            read = read => read.ok_or_else(|| Failure::failed("cannot read the input"))?,
+        };
+        let bytes =
+            bytes.map_err(|error| Failure::failed(format!("cannot read the input: {error}")))?;
+        if bytes.len() as u64 > WHOLE_BYTES_MAX {
+            let limit = WHOLE_BYTES_MAX >> 20;
+            return Err(Failure::failed(format!("--whole takes at most {limit} MiB of input")));
+        }
+
+        self.send(terminal, bytes, sending).await?;
+        Ok(true)
+    }
+
+    async fn send(
+        &mut self,
+        terminal: &mut Terminal,
+        piece: Vec<u8>,
+        sending: &mut DeliveryTracker,
+    ) -> Outcome {
+        let Some(mut record) = self.records.read(piece)? else { return Ok(()) };
+        if let (Some((schemas, format, subject)), Some(value)) = (&mut self.by, &record.value) {
+            record.value = Some(schemas.written(*format, subject, value).await?);
+        }
+        self.destination.place(&mut record).await?;
+        sending.send(terminal, record).await
+    }
 }

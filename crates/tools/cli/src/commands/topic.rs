@@ -1,4 +1,4 @@
-//! `keld topic`: create, list, describe, alter, delete, save and load topics.
+//! `keld topic`: create, list, describe, grow, delete, save and load topics.
 
 mod backup;
 mod delete;
@@ -12,7 +12,7 @@ use keld_ops::command_error::Outcome;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::text_formatting::plural;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
-use keld_ops::topics::{self, CreateRequest, consumer_groups, copy};
+use keld_ops::topics::{self, CreateRequest, consumer_groups, copy, rename};
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
@@ -22,7 +22,7 @@ use super::{Connect, OutputArgs};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  keld topic create orders -p 6 -c retention.ms=86400000
+  keld topic create orders -p 6 -c retention.ms=1d
   keld topic list -o json
   keld topic describe orders
   keld topic grow orders -p 12
@@ -38,7 +38,8 @@ Examples:
 
 const RENAME_HELP: &str = "\
 The records are copied, so this takes as long as `keld topic save` and temporarily doubles the
-topic's disk usage. Stop its producers and consumers first. Committed offsets are preserved.";
+topic's disk usage. Stop its producers and consumers first. Replicas, configs, schemas and the
+positions of groups are preserved. ACLs, pipes and links still refer to the old name.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Topic {
@@ -152,7 +153,7 @@ pub(super) struct Trim {
     #[arg(short, long)]
     partition: Vec<i32>,
     /// First record to keep: an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), a
-    /// duration ago (2h, 3d), or latest to keep none.
+    /// duration ago (2h, 3d), s@MILLISECONDS, or latest to keep none.
     #[arg(long, allow_hyphen_values = true)]
     to: String,
     /// Delete the records.
@@ -214,7 +215,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
             connect.confirm(terminal, &format!("rename {from} to {to}"))?;
             let monitor = &mut TerminalMonitor::new(terminal, env);
-            let report = copy::rename(&connect.admin(env)?, &from, &to, monitor).await?;
+            let report = rename::rename(&connect.admin(env)?, &from, &to, monitor).await?;
             shown.done(terminal, &report.done);
         }
         Topic::Copy { topic, to, connect, shown } => {
@@ -268,6 +269,7 @@ async fn trim(terminal: &mut Terminal, env: &Env, verb: Trim) -> Outcome {
     let request =
         TrimRequest { topic: topic_name(&verb.topic)?, partitions: verb.partition, to: verb.to };
     let plan = TrimPlan::new(&admin, &request).await?;
+    plan.notes.iter().for_each(|note| terminal.error(note));
     if verb.execute {
         let TrimRequest { topic, to, .. } = &request;
         verb.connect.confirm(terminal, &format!("delete records of {topic} up to {to}"))?;

@@ -76,7 +76,8 @@ async fn reset(Call { admin, params }: Call) -> Handled {
     };
     let plan = groups::plan_reset(&admin, &request).await?;
     if !params.flag("execute")? {
-        return reply_with_notes(plan.changes(), vec![RESET_PREVIEW_NOTE.to_owned()]);
+        let notes = [plan.notes.clone(), vec![RESET_PREVIEW_NOTE.to_owned()]].concat();
+        return reply_with_notes(plan.changes(), notes);
     }
     plan.apply(&admin).await?;
     reply(plan.changes())

@@ -91,7 +91,8 @@ async fn trim(Call { admin, params }: Call) -> Handled {
     };
     let plan = TrimPlan::new(&admin, &request).await?;
     if !params.flag("execute")? {
-        return reply_with_notes(plan.partitions(), vec![TrimPlan::PREVIEW_NOTE.to_owned()]);
+        let notes = [plan.notes.clone(), vec![TrimPlan::PREVIEW_NOTE.to_owned()]].concat();
+        return reply_with_notes(plan.partitions(), notes);
     }
     plan.execute(&admin).await?;
     reply(plan.partitions())

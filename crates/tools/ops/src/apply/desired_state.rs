@@ -11,7 +11,8 @@ use super::prunable_resources::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
 use crate::command_error::Failure;
-use crate::input_files::properties;
+use crate::config_units::without_unit;
+use crate::input_files::{pipe_settings, properties};
 use crate::shared_arguments::topic_name;
 
 /// The cluster state that a directory of files declares for `keld apply`. A field is `None` if the
@@ -43,25 +44,29 @@ impl DesiredState {
             |path: &Path| path.symlink_metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
         let existing = |name: &str| Some(path.join(name)).filter(|path| !is_absent(path));
         let folder = Self {
-            topics: existing("topics").map(|path| each(&path, read_topic)).transpose()?,
+            topics: existing("topics")
+                .map(|path| each(&path, read_settings, read_topic))
+                .transpose()?,
             brokers: existing("brokers.properties").map(|path| read_settings(&path)).transpose()?,
             users: existing("users")
                 .map(|users| {
-                    each(&users, |name, settings| {
+                    each(&users, read_settings, |name, settings| {
                         Ok((name.to_owned(), User::read(name, &settings, path)?))
                     })
                 })
                 .transpose()?,
             clients: existing("clients")
                 .map(|clients| {
-                    each(&clients, |name, settings| {
+                    each(&clients, read_settings, |name, settings| {
                         Ok((name.to_owned(), users::quotas(&settings)?))
                     })
                 })
                 .transpose()?,
             subjects: existing("schemas").map(|path| schemas::read(&path)).transpose()?,
             pipes: existing("pipes")
-                .map(|pipes| each(&pipes, |name, settings| Ok((name.to_owned(), settings))))
+                .map(|pipes| {
+                    each(&pipes, pipe_settings, |name, settings| Ok((name.to_owned(), settings)))
+                })
                 .transpose()?,
             classes: existing("classes.properties").map(|path| read_settings(&path)).transpose()?,
             owned: existing("owned")
@@ -103,10 +108,11 @@ impl DesiredState {
 /// Parses each properties file of a directory. Errors include the file name.
 fn each<K: Ord, V>(
     folder: &Path,
+    read_file: fn(&Path) -> Result<BTreeMap<String, String>, Failure>,
     read: impl Fn(&str, BTreeMap<String, String>) -> Result<(K, V), Failure>,
 ) -> Result<BTreeMap<K, V>, Failure> {
     let read = |DeclarationFile { name, path, .. }| {
-        let settings = read_settings(&path)?;
+        let settings = read_file(&path)?;
         read(&name, settings).map_err(|failure| match failure {
             Failure::Failed { message, hint } => {
                 Failure::Failed { message: format!("{}: {message}", path.display()), hint }
@@ -133,6 +139,9 @@ fn read_topic(
         }
     };
     let (partitions, replicas) = (number("partitions")?, number("replicas")?);
+    for (key, value) in &mut settings {
+        *value = without_unit(key, value);
+    }
     Ok((topic_name(name)?, Topic { partitions, replicas, settings }))
 }
 

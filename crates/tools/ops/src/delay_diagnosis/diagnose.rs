@@ -141,7 +141,7 @@ pub(super) fn quotas(samples: &Samples, history: &Histories) -> Vec<Cause> {
                 "client {client} ({user}) has reached its quota {quota}={limit}: it was throttled for {ms} ms in {} ms",
                 samples.watched_ms
             ),
-            next: "`keld kafka-configs --describe --entity-type clients --entity-type users` shows quotas".to_owned(),
+            next: "`keld kafka-configs --bootstrap-server HOST:PORT --describe --entity-type clients --entity-type users` shows quotas".to_owned(),
             since_ms,
         });
     }

@@ -103,7 +103,7 @@ pub async fn test_sample(
     env.block("test a pipe", work).await.ok_or_else(Failure::task_lost)
 }
 
-async fn newest_items(admin: &Admin, topic: &str) -> Result<Vec<Item>, Failure> {
+pub(super) async fn newest_items(admin: &Admin, topic: &str) -> Result<Vec<Item>, Failure> {
     let query = RecordQuery {
         topic: topic.to_owned(),
         from: "newest".to_owned(),

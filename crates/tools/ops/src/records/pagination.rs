@@ -19,7 +19,7 @@ use crate::command_error::Failure;
 use crate::search::{ScannedFetch, Search, scan_range};
 use crate::shared_arguments::topic_name;
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};
-use crate::time_spec::{self, TimeSpec};
+use crate::time_spec;
 
 /// The number of partitions scanned concurrently, each on its own connection.
 const CONNECTIONS: usize = 4;
@@ -226,7 +226,9 @@ impl Records {
         let bounds = Bounds::find(&admin, &names, isolation).await?;
         let start = match (is_backwards, &query.after) {
             (true, _) | (_, Some(_)) => Start::Beginning,
-            (false, None) => start(client, &query.from)?,
+            (false, None) => {
+                Start::parse(&query.from, &time_spec::now(client.env().clock.wall_ms()))?
+            }
         };
         let starts = bounds.starts(&admin, start, isolation).await?;
         let after = query.after.as_deref().map(decode_cursor).transpose()?;
@@ -395,16 +397,6 @@ pub async fn sample_encoding(client: &Client, topic: &str) -> Result<Encoding, F
     };
     let page = Records::open(client, &query).await?;
     page.source.sample_encoding(&page.parts).await
-}
-
-/// Parses the position at which to start reading: an offset as for `keld consume -o`, or a time as
-/// for `keld consume --since`.
-fn start(client: &Client, text: &str) -> Result<Start, Failure> {
-    if let Ok(start) = Start::parse(text) {
-        return Ok(start);
-    }
-    let now = time_spec::now(client.env().clock.wall_ms());
-    Ok(Start::Timestamp(TimeSpec::parse(text, &now)?.ms))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::tiering::{self, TieredPartition};
 use crate::command_error::Failure;
+use crate::config_units::without_unit;
 use crate::kafka_error_messages::kafka_message;
 use crate::shared_arguments::{meant, topic_name};
 use crate::shared_reports::{Done, Partial};
@@ -58,7 +59,7 @@ pub async fn create(
         let (key, value) = pair
             .split_once('=')
             .ok_or_else(|| Failure::usage(format!("`{pair}` is not KEY=VALUE")))?;
-        configs.insert(key.trim().to_owned(), value.trim().to_owned());
+        configs.insert(key.trim().to_owned(), without_unit(key, value.trim()));
     }
     let topic = |name: &TopicName| {
         let mut topic = NewTopic::new(name.clone());

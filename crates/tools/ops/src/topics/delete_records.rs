@@ -7,8 +7,8 @@ use keld_types::{Offset, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
-use crate::groups::target;
 use crate::kafka_error_messages::kafka_message;
+use crate::position_resolution::{ResolvedPosition, resolve};
 use crate::start_positions;
 use crate::text_formatting::plural;
 
@@ -43,6 +43,8 @@ pub struct PartitionTrim {
 pub struct TrimPlan {
     offsets: BTreeMap<TopicPartition, Offset>,
     partitions: Vec<PartitionTrim>,
+    /// The time that the position stands for, and warnings about it.
+    pub notes: Vec<String>,
 }
 
 impl TrimPlan {
@@ -64,9 +66,16 @@ impl TrimPlan {
             ))
             .with_hint("`keld topic describe` lists the partitions"));
         }
-        let starts = target(admin, &partitions, "earliest").await?;
-        let mut plan = Self { offsets: BTreeMap::new(), partitions: Vec::new() };
-        for (partition, to) in target(admin, &partitions, to).await? {
+
+        let ResolvedPosition { offsets, starts, notes, beyond_end } =
+            resolve(admin, &partitions, to).await?;
+        if let Some(reason) = beyond_end {
+            return Err(Failure::failed(format!("cannot trim topic {topic}: {reason}"))
+                .with_hint("nothing was deleted; `--to latest` deletes every record"));
+        }
+
+        let mut plan = Self { offsets: BTreeMap::new(), partitions: Vec::new(), notes };
+        for (partition, to) in offsets {
             let first = starts.get(&partition).copied().unwrap_or(to);
             plan.partitions.push(PartitionTrim {
                 topic: topic.to_string(),

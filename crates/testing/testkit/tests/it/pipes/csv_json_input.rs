@@ -43,7 +43,7 @@ fn produce_and_the_file_source_read_csv_and_json_arrays() {
     let array = file("array.json", b"[\n  {\n    \"id\": 12345678901234567890.10\n  }\n]\n");
     assert_eq!(
         produce(&node, &array, "items --format json --key-column id"),
-        (Some(0), String::new())
+        (Some(0), "note: topic items did not exist, so it was created\n".to_owned())
     );
     let item = r#"12345678901234567890.10 {"id":12345678901234567890.10}"#;
     assert_eq!(read(&node, "items", "%k %s\n"), [item]);

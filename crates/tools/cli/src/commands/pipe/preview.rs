@@ -10,7 +10,7 @@ use keld_pipes::{Classes, LookupTables, Pipe};
 use super::super::{Connect, OutputArgs};
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::input_files;
-use keld_ops::pipes::{Pipes, Trace, TraceStep, trace};
+use keld_ops::pipes::{Pipes, Trace, TraceStep, trace, transform_warnings};
 use keld_terminal::output::OutputFormat;
 use keld_terminal::stdio::Terminal;
 
@@ -109,11 +109,13 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, args: TestArgs) -> O
     if items.is_empty() {
         return Err(Failure::failed("the sample is empty"));
     }
+    let warnings = transform_warnings(&pipe, &latest, &items);
     let traces = items.into_iter().map(|item| trace(&pipe, &classes, &latest, item));
     match args.shown.form() {
         OutputFormat::Table => traces.for_each(|trace| print(terminal, &trace)),
         OutputFormat::Json => terminal.report(&traces.collect::<Vec<_>>()),
     }
+    warnings.iter().for_each(|warning| terminal.error(warning));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! `keld produce --format`: one record for each row of a table or item of a JSON array.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, ErrorKind};
 
 use clap::{Args, ValueEnum};
@@ -17,6 +18,9 @@ use keld_pipes::rows::{
 use keld_pipes::{DecimalMark, RecordError, RegisteredSchema};
 use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::stdio::Terminal;
+
+use super::destination::Destination;
+use super::odd_rows::{cells, has_only_words, is_second_header, resemblance};
 
 /// The maximum size of a row in bytes. It exceeds any broker's default limit and bounds memory use.
 const ROW_BYTES_MAX: usize = 16 << 20;
@@ -59,6 +63,9 @@ pub(super) struct RowArgs {
     /// Number of lines to ignore above the header row.
     #[arg(long, value_name = "N")]
     skip_lines: Option<u64>,
+    /// Skip rows that look like totals, units or a second header row.
+    #[arg(long)]
+    skip_non_data: bool,
     /// Read 1,5 as a number where the schema expects one.
     #[arg(long)]
     decimal_comma: bool,
@@ -86,6 +93,7 @@ impl RowArgs {
             ("--separator", self.separator.is_some(), table, "csv"),
             ("--columns", !self.columns.is_empty(), table, "csv or tsv"),
             ("--skip-lines", self.skip_lines.is_some(), table, "csv or tsv"),
+            ("--skip-non-data", self.skip_non_data, table, "csv or tsv"),
             ("--decimal-comma", self.decimal_comma, table, "csv or tsv"),
             (line_flag.unwrap_or_default(), line_flag.is_some(), !any, "lines"),
         ] {
@@ -170,7 +178,7 @@ impl Occurrences {
 }
 
 /// Converts rows to records and sends them.
-pub(super) struct RowSender {
+pub(super) struct RowSender<'a> {
     /// A record with the fields that all produced records share, from which each one is built.
     template: ProducerRecord,
     schema: Option<RegisteredSchema>,
@@ -179,16 +187,39 @@ pub(super) struct RowSender {
     short: Occurrences,
     guessed: Occurrences,
     unnamed: Occurrences,
+    destination: &'a mut Destination,
+    skips_non_data: bool,
+    is_first_row: bool,
+    /// The first row, while it may be a second header row. If such rows are skipped, it is not sent
+    /// yet.
+    undecided: Option<Row>,
+    /// The rows that do not look like data, by what they look like.
+    non_data: BTreeMap<&'static str, Occurrences>,
 }
 
-impl RowSender {
+impl<'a> RowSender<'a> {
     pub(super) fn new(
         template: ProducerRecord,
         schema: Option<RegisteredSchema>,
         is_transactional: bool,
+        arguments: &RowArgs,
+        destination: &'a mut Destination,
     ) -> Self {
         let (short, guessed, unnamed) = Default::default();
-        Self { template, schema, is_transactional, sent: 0, short, guessed, unnamed }
+        Self {
+            template,
+            schema,
+            is_transactional,
+            sent: 0,
+            short,
+            guessed,
+            unnamed,
+            destination,
+            skips_non_data: arguments.skip_non_data,
+            is_first_row: true,
+            undecided: None,
+            non_data: BTreeMap::new(),
+        }
     }
 
     /// Sends the rows of `input` up to the first invalid one. Returns false if a signal stopped it.
@@ -225,6 +256,9 @@ impl RowSender {
                 self.send(terminal, row, sending).await?;
             }
             if state == InputState::Closed {
+                if let Some(row) = self.undecided.take().filter(|_| self.skips_non_data) {
+                    self.write(terminal, row, sending).await?;
+                }
                 return Ok(true);
             }
         }
@@ -236,9 +270,36 @@ impl RowSender {
         row: Row,
         sending: &mut DeliveryTracker,
     ) -> Outcome {
+        if let Some(first) = self.undecided.take() {
+            if cells(&first).zip(cells(&row)).is_some_and(|(one, two)| is_second_header(one, two)) {
+                self.non_data.entry("a second header row").or_default().add(first.line);
+            } else if self.skips_non_data {
+                self.write(terminal, first, sending).await?;
+            }
+        }
         if let Some(error) = &row.error {
             return Err(self.failure(row.line, error, advice(error)));
         }
+
+        let is_first = std::mem::take(&mut self.is_first_row);
+        let kind = cells(&row).and_then(|cells| resemblance(cells, is_first));
+        if let Some(kind) = kind {
+            self.non_data.entry(kind).or_default().add(row.line);
+        } else if is_first && cells(&row).is_some_and(has_only_words) {
+            self.undecided = Some(row.clone());
+        }
+        if self.skips_non_data && (kind.is_some() || self.undecided.is_some()) {
+            return Ok(());
+        }
+        self.write(terminal, row, sending).await
+    }
+
+    async fn write(
+        &mut self,
+        terminal: &mut Terminal,
+        row: Row,
+        sending: &mut DeliveryTracker,
+    ) -> Outcome {
         let value = match self.schema.as_ref().map(|schema| schema.serialize(&row.item)) {
             None => row.item.bytes(),
             Some(Ok(value)) => Some(value),
@@ -264,7 +325,9 @@ impl RowSender {
         }
         let key = row.item.key.or_else(|| self.template.key.clone());
         self.sent += 1;
-        sending.send(terminal, ProducerRecord { key, value, ..self.template.clone() }).await
+        let mut record = ProducerRecord { key, value, ..self.template.clone() };
+        self.destination.place(&mut record).await?;
+        sending.send(terminal, record).await
     }
 
     fn failure(&self, line: u64, error: &dyn std::error::Error, advice: &str) -> Failure {
@@ -286,7 +349,14 @@ impl RowSender {
             "had values in unnamed columns: they are written as column_N; pass --skip-lines N if \
              the names are in a later row",
         );
-        [short, guessed, unnamed].into_iter().flatten()
+        let outcome = match self.skips_non_data {
+            true => "skipped",
+            false => "read as data; pass --skip-non-data to skip such rows",
+        };
+        let non_data = self.non_data.iter();
+        let non_data = non_data
+            .map(move |(kind, rows)| rows.warning(&format!("looked like {kind}: {outcome}")));
+        [short, guessed, unnamed].into_iter().chain(non_data).flatten()
     }
 }
 

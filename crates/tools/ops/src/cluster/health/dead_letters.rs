@@ -117,7 +117,7 @@ pub(super) async fn of_share_groups(admin: &Admin, snapshot: &ClusterSnapshot) -
         );
         let remedy = format!(
             "fix the consumers, then deliver the records again with `keld group redrive {}`",
-            shell_arguments(&queue.group, &[])
+            shell_arguments(&queue.group, &["--to-source"])
         );
         Finding::new(Level::Warning, printable(&what), printable(&remedy))
     });

@@ -1,0 +1,198 @@
+//! Everyday commands do what they were asked to, or say that they did not.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::record_search::{ok, refused, run};
+use crate::{Dev, KELD, text};
+
+/// Runs a command, which must succeed, and returns its standard output and standard error.
+#[track_caller]
+fn both(dev: &Dev, words: &[&str], input: &str) -> (String, String) {
+    let output = run(dev, words, input.as_bytes());
+    assert!(output.status.success(), "{words:?}\n{}", text(&output.stderr));
+    (text(&output.stdout), text(&output.stderr))
+}
+
+/// Runs the command `line`, which must succeed, and returns its standard error.
+#[track_caller]
+fn warnings(dev: &Dev, line: &str, input: &str) -> String {
+    both(dev, &line.split(' ').collect::<Vec<_>>(), input).1
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no `{part}` in:\n{text}");
+}
+
+fn files_with(dir: &Path, content: &str) -> Vec<String> {
+    let found = Command::new("grep").args(["-rlaF", content]).arg(dir).output().expect("grep runs");
+    text(&found.stdout).lines().map(str::to_owned).collect()
+}
+
+#[test]
+fn positions_are_explained_and_never_clamped_silently() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders -c retention.ms=7d", "");
+    assert_has(&ok(&dev, "config get topic:orders", ""), "604800000");
+    ok(&dev, "produce orders", "a\nb\nc\n");
+
+    for to in ["4", "1777716000", "1777716000000", "s@1777716000000000", "2999-01-01"] {
+        let refusal = refused(&dev, &format!("topic trim orders --to {to} --execute"));
+        assert_has(&refusal, "hint: nothing was");
+    }
+    assert_has(&warnings(&dev, "topic trim orders --to s@-1 --execute", ""), "is 1970-01-01");
+    ok(&dev, "topic trim orders --to yesterday --execute", "");
+    assert_eq!(ok(&dev, "consume orders -o 1h -e", ""), "a\nb\nc\n");
+
+    ok(&dev, "topic trim orders --to 1 --execute", "");
+    let (records, warning) = both(&dev, &["consume", "orders", "-o", "0", "-e"], "");
+    assert_eq!(records, "b\nc\n");
+    assert_has(&warning, "offset 0 is outside orders-0, which has offsets 1 to 3");
+
+    ok(&dev, "group reset billing orders --to 2 --execute", "");
+    assert_has(&warnings(&dev, "group reset billing --to 9", ""), "offset 9 is outside");
+    assert_has(&warnings(&dev, "group reset biling orders --to 2", ""), "did you mean billing?");
+    assert_has(&refused(&dev, "group reset billing --to 1777716000000"), "s@MILLISECONDS");
+}
+
+#[test]
+fn produce_reports_where_records_went() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create customers -p 6 -c cleanup.policy=compact", "");
+    assert_has(&warnings(&dev, "produce custmers", "a\n"), "created; did you mean customers?");
+
+    // The CRC-32 of `c7`, modulo 6, is 0.
+    assert_eq!(warnings(&dev, "produce customers -p 0 -k c7", "ann\n"), "");
+    let warning = warnings(&dev, "produce customers -k c7 -Z", "\n");
+    assert_has(&warning, "-X partitioner=consistent_random");
+    let line = "produce customers -k c7 -Z -X partitioner=consistent_random";
+    assert_eq!(warnings(&dev, line, "\n"), "");
+    assert_eq!(ok(&dev, "consume customers -p 0 -o beginning -e -f %S,", ""), "3,-1,");
+
+    ok(&dev, "produce files --whole", "two\nlines\n");
+    let kcat = r#"{"tstype":"create","ts":7,"headers":["a","b"],"key":"k","payload":"v"}"#;
+    ok(&dev, "produce files -J", kcat);
+    assert_eq!(ok(&dev, "consume files -o 0 -c 1 -f %s", ""), "two\nlines\n");
+    assert_eq!(ok(&dev, "consume files -o 1 -e -f %T/%h/%k/%s", ""), "7/a=b/k/v");
+
+    let table = "item,weight\n,(kg)\nrice,2\nsum,x\nTotal,2\n";
+    let warning = warnings(&dev, "produce all --format csv", table);
+    for row in ["2, looked like a row of units", "5, looked like a row of totals"] {
+        assert_has(&warning, &format!("1 row, first on line {row}"));
+    }
+    ok(&dev, "produce data --format csv --skip-non-data", table);
+    let count = |topic| ok(&dev, &format!("consume {topic} -o beginning -e"), "").lines().count();
+    assert_eq!((count("all"), count("data")), (4, 2));
+
+    for (table, is_header) in [("a,b\nname,net\nx,1\n", true), ("a,b\nx,n/a\n", false)] {
+        let warning = warnings(&dev, "produce headers --format csv --skip-non-data", table);
+        assert_eq!(warning.contains("a second header row: skipped"), is_header, "{warning}");
+    }
+    assert_eq!(count("headers"), 2);
+}
+
+#[test]
+fn a_search_decodes_keys_that_have_a_schema() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    let schema = r#"{"type":"record","name":"Key","fields":[{"name":"id","type":"long"}]}"#;
+    ok(&dev, "schema register customers-key - --format avro", schema);
+    let records = r#"{"key_hex":"00000000010e","value":"Ann"}
+                     {"key_hex":"000000000110","value":"Bob"}"#;
+    ok(&dev, "produce customers -J", records);
+
+    assert_eq!(ok(&dev, "consume customers --where key.id=7 -f %k%s", ""), r#"{"id":7}Ann"#);
+    assert_eq!(ok(&dev, "consume customers --where key.id=8 --last 1", ""), "Bob\n");
+    assert_eq!(ok(&dev, "consume customers -o 1 -e --key-format auto -f %k", ""), r#"{"id":8}"#);
+}
+
+#[test]
+fn a_mask_hides_its_field_or_is_reported() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(&dir.path().join("data"));
+    let record = "{\"Card Number\":\"no. 12345678\"}\n";
+    ok(&dev, "topic create payments public", "");
+    ok(&dev, "produce payments", record);
+    let file = dir.path().join("hide.properties");
+    let steps = r#"step.1=mask ."Card Number" keep 4 '\d{8}'
+                   step.2=remove .cardNumber"#;
+    fs::write(&file, format!("from=payments\nto=public\n{steps}")).expect("written");
+    let file = file.to_str().expect("UTF-8");
+
+    for verb in ["test", "create"] {
+        let (_, warning) = both(&dev, &["pipe", verb, file], record);
+        assert_has(&warning, "`remove .cardNumber` hides nothing");
+        assert!(!warning.contains("`mask"), "{warning}");
+    }
+    let masked = ok(&dev, "consume public -o beginning -c 1 --read-committed", "");
+    assert_eq!(masked, "{\"Card Number\":\"no. ****5678\"}\n");
+
+    // The name of a directory is not taken for a file.
+    let created = Command::new(KELD)
+        .args([
+            "pipe",
+            "create",
+            "data",
+            "-c",
+            "from=payments",
+            "-c",
+            "to=copy",
+            "-b",
+            &dev.address,
+        ])
+        .current_dir(dir.path())
+        .output()
+        .expect("keld runs");
+    assert!(created.status.success(), "{}", text(&created.stderr));
+}
+
+#[test]
+fn a_purge_leaves_no_record_in_the_journal() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create people kept", "");
+    ok(&dev, "produce kept --sync", &"stays\n".repeat(50));
+    ok(&dev, "produce people --sync", &"confidential\n".repeat(200));
+    let copies = files_with(dir.path(), "confidential");
+    assert!(copies.iter().any(|file| file.contains(".keld-journal")), "{copies:?}");
+
+    ok(&dev, "topic delete people --purge", "");
+    assert_eq!(files_with(dir.path(), "confidential"), [""; 0]);
+
+    ok(&dev, "produce kept --sync", &"later\n".repeat(200));
+    let copies = files_with(dir.path(), "later");
+    assert!(copies.iter().any(|file| file.contains(".keld-journal")), "{copies:?}");
+    drop(dev);
+    let dev = Dev::start(dir.path());
+    assert_eq!(ok(&dev, "consume kept -o beginning -e", "").lines().count(), 250);
+}
+
+#[test]
+fn with_port_0_each_development_broker_has_its_own_console_and_registry() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let mut brokers = ["one", "two"].map(|name| {
+        Command::new(KELD)
+            .args(["dev", "--port", "0", "--no-sql", "--data"])
+            .arg(dir.path().join(name))
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("keld dev starts")
+    });
+
+    let mut addresses = std::collections::BTreeSet::new();
+    for broker in &mut brokers {
+        let output = BufReader::new(broker.stdout.as_mut().expect("its output"));
+        let lines = output.lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+        addresses.extend(lines.filter(|line| line.contains(" on http://")));
+    }
+    for broker in &mut brokers {
+        broker.kill().expect("killed");
+        broker.wait().expect("its end");
+    }
+    assert_eq!(addresses.len(), 4, "{addresses:?}");
+}

@@ -1,0 +1,51 @@
+//! Warns about transforms that are meant to hide data, but do not.
+
+use keld_client::Admin;
+use keld_connect::KINDS;
+use keld_pipes::{Item, LookupTables, Pipe, PipeDirection, Transform};
+
+use super::test_with_sample::newest_items;
+use super::validation::NewPipe;
+
+/// Warns about doubtful transforms, and about each `mask` or `remove` that receives some of `items`
+/// and changes none.
+pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut items = items.to_vec();
+    for step in &pipe.steps {
+        let mut is_changed = false;
+        items.retain_mut(|item| {
+            let before = item.json().ok().cloned();
+            let is_kept = step.apply(item, latest) == Ok(true);
+            is_changed |= item.json().ok().map(|after| &*after) != before.as_ref();
+            is_kept
+        });
+
+        if let Some(warning) = step.warning() {
+            warnings.push(format!("warning: {warning}"));
+        } else if step.is_protective() && !is_changed && !items.is_empty() {
+            warnings.push(format!(
+                "warning: `{}` hides nothing in the sampled records; check its field name, which \
+                 is case-sensitive, and its pattern",
+                step.text
+            ));
+        }
+    }
+    warnings
+}
+
+/// The warnings for a new pipe. One that reads topics is tried on the newest records of the first.
+pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<String> {
+    // `create` reports invalid settings.
+    let Ok(pipe) = Pipe::parse(&new.name, &new.settings, KINDS) else { return Vec::new() };
+    let can_be_tried =
+        pipe.steps.iter().any(Transform::is_protective) && pipe.lookup_topics().next().is_none();
+    let items = match &pipe.way {
+        PipeDirection::Out { from, .. } if can_be_tried => {
+            // The topic may not exist yet.
+            newest_items(admin, from.first().map_or("", String::as_str)).await.unwrap_or_default()
+        }
+        _ => Vec::new(),
+    };
+    transform_warnings(&pipe, &pipe.latest(), &items)
+}
