@@ -65,7 +65,7 @@ pub use node::{
     TransactionConfig,
 };
 pub use properties::{InvalidProperties, Properties};
-pub use remote_store::{RemoteBackend, RemoteCredentials, RemoteStoreOptions};
+pub use remote_store::{RemoteBackend, RemoteCredentials, RemoteStoreOptions, S3RequestOptions};
 pub use removed_options::removed;
 pub use schema_validation::{SchemaValidation, SubjectNaming};
 pub use share_group::{ShareGroupConfig, ShareOffsetReset};

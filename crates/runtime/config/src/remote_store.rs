@@ -41,6 +41,39 @@ pub enum RemoteCredentials {
     InstanceRole,
 }
 
+/// The `keld.remote.s3.*` options, which shape the requests to S3.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct S3RequestOptions {
+    /// `keld.remote.s3.checksum.enable`: whether uploads carry a SHA-256 checksum header.
+    pub sends_checksums: bool,
+    /// `keld.remote.s3.kms.key.id`: the key for SSE-KMS.
+    pub kms_key_id: Option<String>,
+    /// `keld.remote.s3.storage.class`: the storage class of uploaded objects.
+    pub storage_class: Option<String>,
+    /// `keld.remote.s3.virtual.hosted.enable`: whether the bucket is part of the host name.
+    pub is_virtual_hosted: bool,
+}
+
+impl S3RequestOptions {
+    fn check(&self) -> Result<(), ConfigError> {
+        if let Some(key) = &self.kms_key_id
+            && !key.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            let reason = "expected a key ID, alias or ARN";
+            return Err(ConfigError::value("keld.remote.s3.kms.key.id", key, reason));
+        }
+
+        let Some(class) = &self.storage_class else { return Ok(()) };
+        let is_name = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_';
+        let reason = match class.as_str() {
+            "GLACIER" | "DEEP_ARCHIVE" => "archived objects cannot be read at once; use GLACIER_IR",
+            name if name.bytes().all(is_name) => return Ok(()),
+            _ => "expected a name in capitals, such as STANDARD_IA",
+        };
+        Err(ConfigError::value("keld.remote.s3.storage.class", class, reason))
+    }
+}
+
 /// The settings for opening the object store of tiered storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteStoreOptions {
@@ -70,6 +103,8 @@ pub struct RemoteStoreOptions {
     pub truststore: Option<PathBuf>,
     /// `keld.remote.request.timeout.ms`: the timeout of each request to the object store.
     pub timeout: Duration,
+    /// The options that only S3 has.
+    pub s3: S3RequestOptions,
 }
 
 impl RemoteStoreOptions {
@@ -106,8 +141,15 @@ impl RemoteStoreOptions {
             session_token: secret("keld.remote.session.token"),
             truststore: text("keld.remote.ssl.truststore.location").map(PathBuf::from),
             timeout: Duration::from_millis(timeout_ms.unsigned_abs().into()),
+            s3: S3RequestOptions {
+                sends_checksums: parsed.boolean("keld.remote.s3.checksum.enable"),
+                kms_key_id: text("keld.remote.s3.kms.key.id"),
+                storage_class: text("keld.remote.s3.storage.class"),
+                is_virtual_hosted: parsed.boolean("keld.remote.s3.virtual.hosted.enable"),
+            },
         };
         options.check()?;
+        options.s3.check()?;
         Ok(Some(options))
     }
 
@@ -147,6 +189,10 @@ impl RemoteStoreOptions {
             ("credentials", !is_static, is_s3),
             ("endpoint", self.endpoint.is_some(), is_cloud),
             ("region", self.region.is_some(), is_s3),
+            ("s3.checksum.enable", self.s3.sends_checksums, is_s3),
+            ("s3.kms.key.id", self.s3.kms_key_id.is_some(), is_s3),
+            ("s3.storage.class", self.s3.storage_class.is_some(), is_s3),
+            ("s3.virtual.hosted.enable", self.s3.is_virtual_hosted, is_s3),
             ("ssl.truststore.location", self.truststore.is_some(), is_cloud),
             ("credentials.endpoint", self.credentials_endpoint.is_some(), !is_static),
             ("credentials.file", has_file, is_cloud && is_static && !has_secret),

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_config::{Secret, SslOptions};
+use keld_config::{S3RequestOptions, Secret, SslOptions};
 use keld_env::Env;
 use keld_transport::https::{HttpClient, RequestLimits, parse_url};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
@@ -46,7 +46,7 @@ pub struct StoreConfig {
 pub enum Backend {
     /// Objects are stored as files in this local directory, which is created if it is missing.
     Directory(PathBuf),
-    /// Amazon S3 or a compatible store, with path-style requests.
+    /// Amazon S3 or a compatible store.
     S3 {
         /// The bucket name.
         bucket: String,
@@ -129,6 +129,15 @@ impl Backend {
 /// Creates a client for an object store without contacting the server. Blocks while it reads
 /// certificates or creates a directory.
 pub fn open(env: &Env, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    open_with(env, config, &S3RequestOptions::default())
+}
+
+/// Like [`open`], with options for the requests to S3. Other backends do not use them.
+pub(crate) fn open_with(
+    env: &Env,
+    config: &StoreConfig,
+    requests: &S3RequestOptions,
+) -> Result<Arc<dyn ObjectStore>, StoreError> {
     let root = config.backend.location();
     let invalid = |reason: String| StoreError::Config(format!("{root}: {reason}"));
     let unusable = |error: object_store::Error| invalid(reason(&error));
@@ -164,19 +173,32 @@ pub fn open(env: &Env, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Sto
         }
         let default = format!("https://s3.{region}.amazonaws.com");
         let (endpoint, http) = (check(endpoint.unwrap_or(&default), bucket)?, http()?);
-        let builder = builder
+        let bucket_url = match requests.is_virtual_hosted {
+            true => check(&endpoint.replacen("://", &format!("://{bucket}."), 1), bucket)?,
+            false => format!("{endpoint}/{bucket}"),
+        };
+        let mut builder = builder
             .with_bucket_name(bucket)
             .with_region(region)
-            .with_endpoint(&endpoint)
+            .with_virtual_hosted_style_request(requests.is_virtual_hosted)
+            .with_endpoint(if requests.is_virtual_hosted { &bucket_url } else { &endpoint })
             // Not every compatible store has `DeleteObjects`.
             .with_disable_bulk_delete(true)
             .with_client_options(options.clone())
             .with_retry(retry.clone())
             .with_http_connector(http.clone());
+        if requests.sends_checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        if let Some(key) = &requests.kms_key_id {
+            builder = builder.with_sse_kms_encryption(key);
+        }
+
         let store = builder.build().map_err(unusable)?;
-        let (bucket_url, region) = (format!("{endpoint}/{bucket}"), region.to_owned());
+        let region = region.to_owned();
         let uploads = OpenUploads::S3 { store: store.clone(), http, bucket_url, region };
-        Ok(Adapter::cloud(store, &root, &config.prefix, deadline.clone(), uploads))
+        let adapter = Adapter::cloud(store, &root, &config.prefix, deadline.clone(), uploads);
+        Ok(adapter.with_storage_class(requests.storage_class.clone()))
     };
     let adapter = match &config.backend {
         Backend::Directory(path) => {

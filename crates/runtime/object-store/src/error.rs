@@ -73,6 +73,21 @@ impl From<StoreError> for String {
 }
 
 impl StoreError {
+    /// Whether this error of `put_if_absent` can mean that the store has no conditional writes.
+    /// S3-compatible servers refuse them with several statuses, and some file systems lack the hard
+    /// links that they need.
+    pub fn is_unsupported(&self) -> bool {
+        let signs = [
+            "HTTP 400",
+            "HTTP 405",
+            "HTTP 501",
+            "not supported",
+            "not permitted",
+            "not implemented",
+        ];
+        matches!(self, Self::Failed { reason, .. } if signs.iter().any(|sign| reason.contains(sign)))
+    }
+
     pub(crate) fn new(location: String, error: &object_store::Error) -> Self {
         let reason = reason(error);
         // Failed listings have no variant of their own, so the status decides.

@@ -18,7 +18,7 @@ use object_store::client::{
 };
 
 /// The maximum number of attempts for a request while the object store reports overload or an
-/// internal error.
+/// internal error, or the connection of a read fails.
 const ATTEMPTS_MAX: u32 = 3;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
@@ -69,8 +69,16 @@ impl HttpService for StoreHttp {
         let (mut backoff, mut attempts) = (BACKOFF, 0);
         loop {
             let response = self.client.send(request.clone(), self.limits).await;
-            let response = response.map_err(|it| HttpError::new(HttpErrorKind::Unknown, it))?;
             attempts += 1;
+            let response = match response {
+                Ok(response) => response,
+                // A write may have taken effect, so its caller decides.
+                Err(_) if request.method() == http::Method::GET && attempts < ATTEMPTS_MAX => {
+                    timer::sleep(&*self.clock, backoff.next_delay()).await;
+                    continue;
+                }
+                Err(error) => return Err(HttpError::new(HttpErrorKind::Unknown, error)),
+            };
             let is_transient = matches!(response.status().as_u16(), 429 | 500 | 502..=504);
             if !is_transient {
                 return Ok(response.map(Into::into));

@@ -13,7 +13,8 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
-    GetOptions, ListResult, MultipartUpload, ObjectMeta, ObjectStoreExt as _, PutMode,
+    Attribute, Attributes, GetOptions, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStoreExt as _, PutMode, PutOptions,
 };
 
 use crate::error::{StoreError, is_missing_object};
@@ -59,6 +60,8 @@ pub(crate) struct Adapter {
     prefix: String,
     deadline: Deadline,
     open_uploads: OpenUploads,
+    /// The attributes of every object that is written.
+    attributes: Attributes,
 }
 
 /// Formats the adapter without the wrapped object store client, whose `Debug` output may contain
@@ -78,7 +81,15 @@ impl Adapter {
         open_uploads: OpenUploads,
     ) -> Self {
         let (root, prefix) = (root.to_owned(), with_slash(prefix));
-        Self { store: Arc::new(store), pages: None, root, prefix, deadline, open_uploads }
+        Self {
+            store: Arc::new(store),
+            pages: None,
+            root,
+            prefix,
+            deadline,
+            open_uploads,
+            attributes: Attributes::new(),
+        }
     }
 
     pub(crate) fn cloud<S>(
@@ -92,7 +103,26 @@ impl Adapter {
         S: object_store::ObjectStore + PaginatedListStore,
     {
         let (store, root, prefix) = (Arc::new(store), root.to_owned(), with_slash(prefix));
-        Self { store: store.clone(), pages: Some(store), root, prefix, deadline, open_uploads }
+        Self {
+            store: store.clone(),
+            pages: Some(store),
+            root,
+            prefix,
+            deadline,
+            open_uploads,
+            attributes: Attributes::new(),
+        }
+    }
+
+    pub(crate) fn with_storage_class(mut self, class: Option<String>) -> Self {
+        if let Some(class) = class {
+            self.attributes.insert(Attribute::StorageClass, class.into());
+        }
+        self
+    }
+
+    fn put_options(&self, mode: PutMode) -> PutOptions {
+        PutOptions { mode, attributes: self.attributes.clone(), ..PutOptions::default() }
     }
 
     /// Converts `key` to a store path. Parsing keeps the key as it is, whereas `Path::from` would
@@ -101,22 +131,30 @@ impl Adapter {
         Ok(Path::parse(format!("{}{key}", self.prefix))?)
     }
 
-    async fn listing(&self, directory: &str, prefix: &str) -> object_store::Result<ListResult> {
+    /// Each page has its own deadline, so that the size of a directory is not limited by time.
+    async fn listing(&self, directory: &str, prefix: &str) -> Result<ListResult, StoreError> {
         let Some(pages) = &self.pages else {
-            return self.store.list_with_delimiter(Some(&self.path(directory)?)).await;
+            let list = async { self.store.list_with_delimiter(Some(&self.path(directory)?)).await };
+            return self.deadline.run(self.location(directory), list).await;
         };
         let prefix = format!("{}{}{prefix}", self.prefix, with_slash(directory));
         let (mut objects, mut common_prefixes, mut page_token) = (Vec::new(), Vec::new(), None);
         loop {
             let delimiter = Some("/".into());
             let options = PaginatedListOptions { delimiter, page_token, ..Default::default() };
-            let mut page = pages.list_paginated(Some(&prefix), options).await?;
+            let previous_token = options.page_token.clone();
+            let page = pages.list_paginated(Some(&prefix), options);
+            let mut page = self.deadline.run(self.location(directory), page).await?;
             objects.append(&mut page.result.objects);
             common_prefixes.append(&mut page.result.common_prefixes);
             page_token = page.page_token.filter(|token| !token.is_empty());
             if page_token.is_none() {
                 (page.result.objects, page.result.common_prefixes) = (objects, common_prefixes);
                 return Ok(page.result);
+            }
+            if page_token == previous_token {
+                let reason = "the store repeats a page of the listing".to_owned();
+                return Err(StoreError::Failed { location: self.location(directory), reason });
             }
         }
     }
@@ -133,13 +171,18 @@ impl ObjectStore for Adapter {
     }
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        let put = async { self.store.put(&self.path(key)?, bytes.into()).await.map(drop) };
+        let options = self.put_options(PutMode::Overwrite);
+        let put =
+            async { self.store.put_opts(&self.path(key)?, bytes.into(), options).await.map(drop) };
         self.deadline.run(self.location(key), put).await
     }
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError> {
         let put = async {
-            match self.store.put_opts(&self.path(key)?, bytes.into(), PutMode::Create.into()).await
+            match self
+                .store
+                .put_opts(&self.path(key)?, bytes.into(), self.put_options(PutMode::Create))
+                .await
             {
                 Ok(_) => Ok(true),
                 Err(
@@ -153,7 +196,9 @@ impl ObjectStore for Adapter {
     }
 
     async fn start_upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
-        let start = async { self.store.put_multipart(&self.path(key)?).await };
+        let start = async {
+            self.store.put_multipart_opts(&self.path(key)?, self.attributes.clone().into()).await
+        };
         let upload = self.deadline.run(self.location(key), start).await?;
         let (location, deadline) = (self.location(key), self.deadline.clone());
         Ok(Box::new(AdaptedUpload { upload, location, deadline }))
@@ -177,8 +222,7 @@ impl ObjectStore for Adapter {
     }
 
     async fn list(&self, directory: &str, prefix: &str) -> Result<Vec<ObjectInfo>, StoreError> {
-        let objects = self.listing(directory, prefix);
-        let objects = self.deadline.run(self.location(directory), objects).await?.objects;
+        let objects = self.listing(directory, prefix).await?.objects;
         let info = |object: ObjectMeta| {
             let name = object.location.filename().filter(|name| name.starts_with(prefix))?;
             Some(ObjectInfo { name: name.to_owned(), bytes: object.size })
@@ -189,8 +233,7 @@ impl ObjectStore for Adapter {
     }
 
     async fn list_directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
-        let listing = self.listing(directory, "");
-        let listing = self.deadline.run(self.location(directory), listing).await?;
+        let listing = self.listing(directory, "").await?;
         let names = listing.common_prefixes.iter().filter_map(Path::filename);
         let mut names: Vec<String> = names.map(str::to_owned).collect();
         names.sort_unstable();

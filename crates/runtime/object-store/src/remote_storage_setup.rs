@@ -9,7 +9,7 @@ use keld_config::{
 };
 use keld_env::Env;
 
-use crate::config::{AwsRole, Backend, StoreConfig, open};
+use crate::config::{AwsRole, Backend, StoreConfig, open_with};
 use crate::error::StoreError;
 use crate::store::ObjectStore;
 
@@ -34,7 +34,7 @@ pub fn open_remote(
     let tls =
         SslOptions { truststore, protocols, checks_host_names: true, ..SslOptions::default() };
     let prefix = options.prefix.clone();
-    open(env, &StoreConfig { backend, prefix, tls, timeout: options.timeout })
+    open_with(env, &StoreConfig { backend, prefix, tls, timeout: options.timeout }, &options.s3)
 }
 
 /// The sources of object store credentials: broker options, environment variables and files. The

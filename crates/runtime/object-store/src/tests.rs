@@ -1,12 +1,13 @@
 //! Tests of the directory store, and of the cloud stores against a scripted server in the simulator.
 
+mod requests;
 mod wrappers;
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use keld_config::SslOptions;
+use keld_config::{S3RequestOptions, SslOptions};
 use keld_env::Address;
 use keld_env::os::OsRuntime;
 use keld_env::sim::Simulation;
@@ -42,9 +43,23 @@ fn scripted<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
+    scripted_with(backend, &S3RequestOptions::default(), responses, test)
+}
+
+/// Like [`scripted`], with options for S3. The status 0 closes the connection instead.
+fn scripted_with<F>(
+    backend: Backend,
+    requests: &S3RequestOptions,
+    responses: Vec<(u16, String)>,
+    test: impl FnOnce(Arc<dyn ObjectStore>) -> F,
+) -> Vec<String>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let host = if requests.is_virtual_hosted { "lake.store" } else { "store" };
     let mut simulation = Simulation::new(1);
-    let (server, client) = (simulation.process("store"), simulation.process("client"));
-    let listen = server.env().network.listen(Address { host: "store".to_owned(), port: 80 }, 5);
+    let (server, client) = (simulation.process(host), simulation.process("client"));
+    let listen = server.env().network.listen(Address { host: host.to_owned(), port: 80 }, 5);
     let mut listener = simulation.run(&server, listen).expect("done").expect("listening");
     let heads = Arc::new(Mutex::new(Vec::new()));
     let (received, clock) = (Arc::clone(&heads), Arc::clone(&server.env().clock));
@@ -62,6 +77,11 @@ where
             }
             let second = clock.monotonic().as_secs();
             received.lock().expect("not poisoned").push(format!("{request} {second}"));
+            if status == 0 {
+                drop(stream);
+                (stream, _) = poll_fn(|it| listener.poll_accept(it)).await.expect("accepted");
+                continue;
+            }
             let length = body.len();
             let mut head =
                 format!("HTTP/1.1 {status} X\r\nETag: \"1\"\r\nContent-Length: {length}");
@@ -71,7 +91,7 @@ where
         std::future::pending::<()>().await;
     };
     server.env().spawn.spawn("server", Box::pin(serve));
-    let store = open(client.env(), &config(backend)).expect("a store");
+    let store = config::open_with(client.env(), &config(backend), requests).expect("a store");
     simulation.run(&client, test(store)).expect("done");
     std::mem::take(&mut *heads.lock().expect("not poisoned"))
 }

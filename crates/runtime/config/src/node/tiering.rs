@@ -72,6 +72,8 @@ pub struct TieringOptions {
     /// copies only the records that have not been uploaded yet. It is `true` if the option is not
     /// set.
     pub follower_starts_at_pending_upload: bool,
+    /// `keld.remote.delete.delay.ms`: how long the objects of expired segments stay in the store.
+    pub delete_delay_ms: i64,
 }
 
 /// A rate limit of tiered storage (KIP-956).
@@ -187,6 +189,7 @@ impl TieringOptions {
             read_ahead_bytes: own.long("keld.remote.read.ahead.bytes").unsigned_abs(),
             follower_starts_at_pending_upload: !given.contains(FOLLOWER_START)
                 || parsed.boolean(FOLLOWER_START),
+            delete_delay_ms: parsed.long("keld.remote.delete.delay.ms"),
         }))
     }
 

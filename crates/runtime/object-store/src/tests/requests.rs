@@ -1,0 +1,54 @@
+//! Tests of the options that shape S3 requests, and of servers that drop or refuse them.
+
+use keld_config::S3RequestOptions;
+
+use super::{ENDPOINT, failure, s3, scripted, scripted_with};
+
+#[test]
+fn uploads_carry_the_configured_headers_to_the_buckets_host() {
+    let options = S3RequestOptions {
+        sends_checksums: true,
+        kms_key_id: Some("alias/keld".to_owned()),
+        storage_class: Some("STANDARD_IA".to_owned()),
+        is_virtual_hosted: true,
+    };
+    let started = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+    let responses = vec![(200, String::new()), (200, started.to_owned())];
+    let heads = scripted_with(s3(ENDPOINT), &options, responses, |store| async move {
+        assert_eq!(store.put("a", "1".into()).await, Ok(()));
+        store.start_upload("b").await.expect("started");
+    });
+
+    assert_eq!(heads.len(), 2);
+    for head in heads.iter().map(|head| head.to_lowercase()) {
+        for part in [
+            " /shop%20",
+            "host: lake.store",
+            "x-amz-checksum-",
+            "x-amz-server-side-encryption: aws:kms",
+            "x-amz-server-side-encryption-aws-kms-key-id: alias/keld",
+            "x-amz-storage-class: standard_ia",
+        ] {
+            assert!(head.contains(part), "{part} is not in {head}");
+        }
+    }
+}
+
+#[test]
+fn a_read_is_repeated_after_a_dropped_connection() {
+    let responses = vec![(0, String::new()), (0, String::new()), (200, "hello".to_owned())];
+    scripted(s3(ENDPOINT), responses, |store| async move {
+        assert_eq!(store.get("a", None).await, Ok(Some("hello".into())));
+    });
+}
+
+#[test]
+fn a_refused_conditional_write_is_told_from_other_failures() {
+    let responses = vec![failure(501, "NotImplemented"), failure(403, "AccessDenied")];
+    scripted(s3(ENDPOINT), responses, |store| async move {
+        for expected in [true, false] {
+            let error = store.put_if_absent("a", "1".into()).await.expect_err("refused");
+            assert_eq!(error.is_unsupported(), expected, "{error}");
+        }
+    });
+}
