@@ -5,6 +5,9 @@
 //! generation starts with a full copy of the compacted log and continues with the batches appended
 //! later. The full copy lacks records that compaction had removed. So a generation cannot
 //! accurately restore the log as it was before the full copy was taken.
+//!
+//! A truncation, as in a failback, gives offsets to other records. The next generation is then a
+//! *fork*, marked by an empty chunk. A fork and the generations up to the next one are one history.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -67,6 +70,8 @@ pub struct Generation {
     pub chunks: Vec<Chunk>,
     /// If an object of the backup is missing, the first offset of the next object that exists.
     pub resumes_at: Option<i64>,
+    /// Whether the log was truncated below the end of the previous generation.
+    pub is_fork: bool,
 }
 
 impl Generation {
@@ -89,7 +94,9 @@ pub fn generations(mut chunks: Vec<Chunk>) -> Vec<Generation> {
             offsets: base..base,
             chunks: Vec::new(),
             resumes_at: None,
+            is_fork: false,
         });
+        generation.is_fork |= chunk.start == chunk.end;
         if chunk.start > generation.offsets.end {
             generation.resumes_at.get_or_insert(chunk.start);
         } else if chunk.end > generation.offsets.end {
@@ -103,10 +110,19 @@ pub fn generations(mut chunks: Vec<Chunk>) -> Vec<Generation> {
 /// Chooses the backup generation (a full copy of the log plus later appends) from which to restore
 /// a compacted partition up to offset `end`. A generation qualifies if its full copy is complete
 /// and it reaches `end`. Returns the newest one that was started at or before offset `end`, or else
-/// the oldest.
+/// the oldest. Only the newest history that has such a generation counts.
 pub fn generation_for(generations: &[Generation], end: i64) -> Option<&Generation> {
-    let mut usable = generations.iter().filter(|it| it.is_complete() && it.offsets.end >= end);
-    usable.clone().rfind(|it| it.valid_from <= end).or_else(|| usable.next())
+    generations.chunk_by(|_, next| !next.is_fork).rev().find_map(|history| {
+        let mut usable = history.iter().filter(|it| it.is_complete() && it.offsets.end >= end);
+        usable.clone().rfind(|it| it.valid_from <= end).or_else(|| usable.next())
+    })
+}
+
+/// The generations of the history that the log had at `time_ms`.
+pub fn history_at(generations: &[Generation], time_ms: i64) -> &[Generation] {
+    let mut histories = generations.chunk_by(|_, next| !next.is_fork);
+    let first = histories.next().unwrap_or_default();
+    histories.rfind(|it| it.first().is_some_and(|fork| fork.started_ms <= time_ms)).unwrap_or(first)
 }
 
 #[cfg(test)]
@@ -127,6 +143,14 @@ mod tests {
         let all = parse(&["1-0-5-0-5", "1-0-5-5-9", "1-0-5-5-12", "1-0-5-20-30"]);
         assert_eq!((all[0].offsets.clone(), all[0].resumes_at), (0..12, Some(20)));
         assert!(!parse(&["1-0-9-5-9"])[0].is_complete());
+    }
+
+    #[test]
+    fn a_fork_takes_precedence_over_the_truncated_history() {
+        let all = parse(&["1-0-5-0-40", "7-0-30-0-0", "7-0-30-0-30"]);
+        let started = |end| generation_for(&all, end).map(|it| it.started_ms);
+        assert_eq!([25, 30, 40].map(started), [Some(7), Some(7), Some(1)]);
+        assert_eq!([6, 7].map(|time_ms| history_at(&all, time_ms)), [&all[..1], &all[1..]]);
     }
 
     #[test]

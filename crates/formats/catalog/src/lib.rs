@@ -8,6 +8,7 @@
 mod checkpoint_builder;
 mod checksummed_json;
 mod compacted_topic_backup;
+mod history_choice;
 mod metadata_snapshot;
 pub mod object_keys;
 mod offset_checkpoint;
@@ -19,14 +20,17 @@ mod stored_id;
 
 pub use checkpoint_builder::{CommitsReport, JournalPosition, MarkBuilder, OffsetsReport, Round};
 pub use checksummed_json::{DecodeError, decode, encode};
-pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations};
+pub use compacted_topic_backup::{Chunk, Generation, generation_for, generations, history_at};
+pub use history_choice::{History, current_histories};
 pub use metadata_snapshot::{
     AclEntry, Configs, DeletedTopic, Metadata, Quota, Settings, Storage, TopicEntry,
 };
 pub use offset_checkpoint::{
     Commit, CommittedOffset, GroupOffsets, Mark, PartitionMark, PartitionMarks,
 };
-pub use query::{AdoptionState, AdoptionStatus, CatalogQuery, CatalogResponse, Problem};
+pub use query::{
+    AdoptionState, AdoptionStatus, CatalogQuery, CatalogResponse, Problem, UploadReport,
+};
 pub use restore_end_offsets::{Cut, Limit, cut};
 pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
 pub use segment_selection::{StoredSegment, gaps, segment_chain};

@@ -23,6 +23,9 @@ pub struct Metadata {
     pub settings: Settings,
     /// The names of the SCRAM users. Their credentials are not stored.
     pub scram_users: Vec<String>,
+    /// The names of the cluster's other state that the catalog does not hold.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
 }
 
 /// A topic's metadata as saved in the restore catalog.

@@ -31,6 +31,10 @@ pub enum CatalogQuery {
     Plan(PlanRequest),
     /// Asks the broker to write its pending restore catalog updates to the object store now.
     Flush,
+    /// Asks the broker to roll and upload the tiered partitions that it leads, and to wait for that.
+    Upload,
+    /// Asks the broker to read the ownership marker again. Fails unless this cluster is the owner.
+    CheckOwner,
     /// Makes this cluster the owner of the object store's key prefix, and so the only cluster that
     /// may write there.
     TakeOver,
@@ -56,7 +60,9 @@ pub enum CatalogResponse {
     /// The state of each partition that the broker is restoring, in response to an `Adoptions`
     /// query.
     Adoptions(Vec<AdoptionStatus>),
-    /// A restore catalog query that returns no data (`Flush` or `TakeOver`) has succeeded.
+    /// The response to an `Upload` query.
+    Uploaded(UploadReport),
+    /// A restore catalog query that returns no data has succeeded.
     Done,
     /// The broker has not finished the restore catalog query yet. The client should repeat the
     /// query.
@@ -69,6 +75,17 @@ pub enum CatalogResponse {
     },
     /// The restore catalog query failed.
     Failed(Problem),
+}
+
+/// The result of uploading the tiered partitions that one broker leads.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct UploadReport {
+    /// The partitions whose records the store must have, and that this broker leads.
+    pub led: Vec<String>,
+    /// The partitions whose records the store must have, and that this broker does not lead.
+    pub elsewhere: Vec<String>,
+    /// The topics that have records on this broker, but neither upload nor copy them.
+    pub local_topics: Vec<String>,
 }
 
 /// An error for the user of `keld restore`.

@@ -22,6 +22,10 @@ pub struct PlanRequest {
     pub salvage: bool,
     /// Whether to restore all stored records, even if a transaction is then restored in part.
     pub partial_transactions: bool,
+    /// Whether to plan from this cluster's own catalog, as if the cluster were empty. Such a plan
+    /// cannot be applied.
+    #[serde(default)]
+    pub is_check: bool,
 }
 
 /// A summary of one restore catalog in the object store. A cluster starts a new catalog after it

@@ -68,6 +68,9 @@ pub struct PartitionTiering {
     pub remote: Option<RemoteUsage>,
     /// The problem that currently affects the partition's tiered storage, if any.
     pub fault: Option<TieringFault>,
+    /// Whether tiering is turned off, but the partition still has remote segments.
+    #[serde(default)]
+    pub is_turning_off: bool,
 }
 
 /// A partition's remote size and upload lag.
@@ -125,6 +128,12 @@ pub enum FaultKind {
     ObjectEncrypted,
     /// `__remote_log_metadata` cannot be read or written.
     MetadataUnavailable,
+    /// The broker's location is not the store that the cluster has used.
+    WrongStore,
+    /// The restore catalog or the copy of a compacted topic cannot be written.
+    CatalogOutdated,
+    /// A new leader cannot find out where the uploaded records end, and serves no request.
+    LeaderWaiting,
     /// A kind of fault that a newer broker reports and this release does not know.
     #[serde(other)]
     Unknown,
@@ -146,6 +155,9 @@ impl FaultKind {
             Self::ObjectDamaged => "object_damaged",
             Self::ObjectEncrypted => "object_encrypted",
             Self::MetadataUnavailable => "metadata_unavailable",
+            Self::WrongStore => "wrong_store",
+            Self::CatalogOutdated => "catalog_outdated",
+            Self::LeaderWaiting => "leader_waiting",
             Self::Unknown => "unknown",
         }
     }
@@ -183,6 +195,17 @@ impl FaultKind {
             Self::MetadataUnavailable => {
                 "Check that __remote_log_metadata has leaders and enough in-sync replicas, and \
                  that brokers may read and write it."
+            }
+            Self::WrongStore => {
+                "Mount the store, or correct keld.remote.location. If the old store is lost, run \
+                 keld restore --claim-store."
+            }
+            Self::CatalogOutdated => {
+                "A restore would lack the latest changes. Fix the cause; the broker retries."
+            }
+            Self::LeaderWaiting => {
+                "Fix the cause; the leader retries. To give up the uploaded records instead, turn \
+                 tiering off for the topic."
             }
             Self::Unknown => "See the broker's log.",
         }

@@ -10,6 +10,7 @@ mod metadata_record;
 mod metadata_state;
 mod segment;
 mod segment_index;
+mod store_claim;
 mod store_ownership_marker;
 mod upload_and_retention;
 
@@ -22,7 +23,8 @@ pub use metadata_record::{
 pub use metadata_state::{MetadataState, PartitionEntry};
 pub use segment::{ObjectKind, RemotePartition, RemoteSegment, SegmentState, parse_directory};
 pub use segment_index::{Lineage, SegmentIndex, SegmentSpan};
-pub use store_ownership_marker::{ClusterMarker, MARKER_KEY};
+pub use store_claim::{ClaimKind, StoreClaim};
+pub use store_ownership_marker::{ClusterMarker, MARKER_KEY, MarkerOwner, StoreRole};
 pub use upload_and_retention::{LocalSegment, Planner, Policy, Replica, Usage};
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ const SEGMENT_TYPE: u8 = 0;
 const UPDATE_TYPE: u8 = 1;
 const PARTITION_DELETE_TYPE: u8 = 2;
 const TXN_INDEX_EMPTY_TAG: usize = 0;
+/// Keld's tagged field of a partition deletion. Kafka skips it.
+const EXPIRES_TAG: usize = 100;
 
 /// A record of `__remote_log_metadata`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,6 +48,8 @@ pub enum MetadataRecord {
         event_timestamp_ms: i64,
         /// The progress of deleting the partition's remote segments.
         state: PartitionDeleteState,
+        /// The end of the grace period, in Unix milliseconds. Release 3 did not record it.
+        expires_ms: Option<i64>,
     },
 }
 
@@ -119,11 +123,12 @@ impl MetadataRecord {
                 out.put_u8(update.state as u8);
                 put_tagged_field(&mut out, None);
             }
-            Self::PartitionDelete { broker, event_timestamp_ms, state, .. } => {
+            Self::PartitionDelete { broker, event_timestamp_ms, state, expires_ms, .. } => {
                 out.put_i32(broker.get());
                 out.put_i64(*event_timestamp_ms);
                 out.put_u8(*state as u8);
-                put_tagged_field(&mut out, None);
+                let expires = expires_ms.map(i64::to_be_bytes);
+                put_tagged_field(&mut out, expires.as_ref().map(|it| (EXPIRES_TAG, &it[..])));
             }
         }
         out
@@ -162,6 +167,10 @@ impl MetadataRecord {
                     2 => PartitionDeleteState::Finished,
                     other => return Err(malformed(format!("unknown partition state {other}"))),
                 },
+                expires_ms: Reader(reader.0)
+                    .tagged_field(EXPIRES_TAG)?
+                    .map(|field| Reader(field).i64())
+                    .transpose()?,
             },
         };
         reader.skip_tagged_fields()?;

@@ -6,7 +6,11 @@
 //! | ID of the metadata topic | 16 bytes |
 //! | positions | varint count, then `int32` partition and `int64` next offset |
 //! | partitions | varint count, then the partition, `int64` deletion time, `int64` deleted end (−1 if none), varint count and the segments, all as in the records |
+//! | grace periods | `int64` end (−1 if none) for each of the partitions |
+//! | store claim | varint count (0 or 1), then the 16-byte store ID and the `int32` generation |
 //! | CRC-32C of the above | 4 bytes |
+//!
+//! Release 3 neither writes nor reads the grace periods and the claim.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +24,7 @@ use crate::metadata_record::{
 };
 use crate::segment::{RemotePartition, RemoteSegment, SegmentState};
 use crate::segment_index::SegmentIndex;
+use crate::store_claim::{ClaimKind, StoreClaim};
 
 const SNAPSHOT_VERSION: u8 = 1;
 
@@ -30,6 +35,8 @@ pub struct MetadataState {
     pub topic_id: TopicId,
     /// The next offset to apply, for each partition of `__remote_log_metadata` that has been read.
     pub positions: BTreeMap<PartitionIndex, Offset>,
+    /// The object store that the cluster uses.
+    pub claim: Option<StoreClaim>,
     partitions: BTreeMap<TopicIdPartition, PartitionEntry>,
 }
 
@@ -42,6 +49,8 @@ pub struct PartitionEntry {
     pub segments: SegmentIndex,
     /// When a broker first recorded that the topic is deleted.
     pub deleted_at_ms: Option<i64>,
+    /// The end of the deleted topic's grace period. The first recorded value stays.
+    pub expires_ms: Option<i64>,
 }
 
 impl MetadataState {
@@ -53,6 +62,13 @@ impl MetadataState {
 
     /// Applies the next record of `__remote_log_metadata`.
     pub fn apply(&mut self, record: MetadataRecord) {
+        if let Some((claim, kind)) = StoreClaim::of(&record) {
+            if kind == ClaimKind::Replacement || self.claim.is_none() {
+                self.claim = Some(claim);
+            }
+            return;
+        }
+
         match record {
             MetadataRecord::Segment { partition, segment } => {
                 if segment.state == SegmentState::CopyStarted {
@@ -60,6 +76,7 @@ impl MetadataState {
                         partition,
                         segments: SegmentIndex::default(),
                         deleted_at_ms: None,
+                        expires_ms: None,
                     });
                     entry.segments.insert(segment);
                 }
@@ -69,9 +86,12 @@ impl MetadataState {
                     entry.segments.update(update);
                 }
             }
-            MetadataRecord::PartitionDelete { partition, event_timestamp_ms, .. } => {
+            MetadataRecord::PartitionDelete {
+                partition, event_timestamp_ms, expires_ms, ..
+            } => {
                 if let Some(entry) = self.partitions.get_mut(&partition.id) {
                     entry.deleted_at_ms.get_or_insert(event_timestamp_ms);
+                    entry.expires_ms = entry.expires_ms.or(expires_ms);
                 }
             }
         }
@@ -120,12 +140,18 @@ impl MetadataState {
             out.put_i64(offset.get());
         }
         put_varint(&mut out, self.partitions.len());
-        for PartitionEntry { partition, segments, deleted_at_ms } in self.partitions() {
+        for PartitionEntry { partition, segments, deleted_at_ms, .. } in self.partitions() {
             put_partition(&mut out, partition);
             out.put_i64(deleted_at_ms.unwrap_or(-1));
             out.put_i64(segments.deleted_end.map_or(-1, Offset::get));
             put_varint(&mut out, segments.iter().len());
             segments.iter().for_each(|segment| put_segment(&mut out, segment));
+        }
+        self.partitions().for_each(|entry| out.put_i64(entry.expires_ms.unwrap_or(-1)));
+        put_varint(&mut out, usize::from(self.claim.is_some()));
+        if let Some(claim) = self.claim {
+            out.put_slice(claim.store_id.as_bytes());
+            out.put_i32(claim.generation);
         }
         out.put_u32(crc32c(&out));
         out
@@ -156,7 +182,20 @@ impl MetadataState {
                 segments.insert(read_segment(reader)?);
             }
             let id = partition.id;
-            state.partitions.insert(id, PartitionEntry { partition, segments, deleted_at_ms });
+            state.partitions.insert(
+                id,
+                PartitionEntry { partition, segments, deleted_at_ms, expires_ms: None },
+            );
+        }
+        if reader.0.is_empty() {
+            return Ok(state);
+        }
+
+        for entry in state.partitions.values_mut() {
+            entry.expires_ms = Some(reader.i64()?).filter(|ms| *ms >= 0);
+        }
+        if reader.varint()? > 0 {
+            state.claim = Some(StoreClaim { store_id: reader.uuid()?, generation: reader.i32()? });
         }
         Ok(state)
     }

@@ -74,7 +74,7 @@ pub struct RemoteSegment {
     pub end_offset: Offset,
     /// The largest record timestamp.
     pub max_timestamp_ms: i64,
-    /// The time of the last state change.
+    /// The time of the last state change. For a delayed deletion, the end of the delay.
     pub event_timestamp_ms: i64,
     /// The broker that made the last state change.
     pub broker: BrokerId,

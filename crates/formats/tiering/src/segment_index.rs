@@ -151,6 +151,16 @@ impl SegmentIndex {
         self.entries.back().map(|entry| entry.segment.start_offset).max(self.deleted_end)
     }
 
+    /// The exclusive end offset of the segments that were uploaded and then deleted.
+    pub fn deleted_end(&self) -> Option<Offset> {
+        self.deleted_end
+    }
+
+    /// The fully uploaded segments, by start offset.
+    pub fn finished(&self) -> impl Iterator<Item = &RemoteSegment> {
+        self.iter().filter(|segment| segment.state == SegmentState::CopyFinished)
+    }
+
     /// Like [`Self::spans`], iterates over the parts of remote segments that match the leader epoch
     /// history `lineage`, but also yields each part's start offset. The parts do not overlap.
     pub(crate) fn spans_with_starts<'a>(

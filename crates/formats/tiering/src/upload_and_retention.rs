@@ -20,6 +20,8 @@ pub struct LocalSegment {
     pub size_bytes: u64,
     /// The largest record timestamp, or the segment's creation time if there is none.
     pub max_timestamp_ms: i64,
+    /// A time at or after the last append to the segment.
+    pub written_ms: i64,
 }
 
 /// A replica's local log.
@@ -109,8 +111,10 @@ impl<'a> Planner<'a> {
             return false;
         };
         let policy = &self.policy;
+        let is_ahead = active.max_timestamp_ms > self.now_ms && !policy.copy_disabled;
+        let newest_ms = if is_ahead { written_since_ms } else { active.max_timestamp_ms };
         (!policy.copy_disabled && self.has_passed(written_since_ms, policy.roll_ms))
-            || self.is_expired(active.max_timestamp_ms, policy.local_retention_ms)
+            || self.is_expired(newest_ms, policy.local_retention_ms)
             || policy.local_retention_bytes == Some(0)
     }
 
@@ -123,7 +127,7 @@ impl<'a> Planner<'a> {
         let newer = self.replica.segments.iter().filter(|one| one.base_offset > next.base_offset);
         let newer_bytes: u64 = newer.map(|segment| segment.size_bytes).sum();
         let is_due = policy.copy_lag_ms == Some(0)
-            || self.has_passed(next.max_timestamp_ms, policy.copy_lag_ms)
+            || self.has_passed(self.local_time_ms(next), policy.copy_lag_ms)
             || policy.copy_lag_bytes.is_some_and(|lag| newer_bytes >= lag)
             || (policy.copy_lag_ms, policy.copy_lag_bytes) == (None, None);
         (is_due && next.end_offset <= self.replica.last_stable).then_some(next.base_offset)
@@ -136,7 +140,10 @@ impl<'a> Planner<'a> {
         let uploaded_end = self.uploaded_end();
         let total = self.replica.segments.iter().map(|segment| segment.size_bytes).sum();
         let uploaded = self.sealed().take_while(|segment| segment.end_offset <= uploaded_end);
-        let extents = uploaded.map(|segment| local_extent(segment, segment.base_offset));
+        let extents = uploaded.map(|segment| Extent {
+            max_timestamp_ms: self.local_time_ms(segment),
+            ..local_extent(segment, segment.base_offset)
+        });
         let policy = &self.policy;
         self.expire(extents, total, policy.local_retention_ms, policy.local_retention_bytes)
     }
@@ -216,6 +223,15 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// The time from which a segment ages on the local disk. A timestamp in the future would keep
+    /// it there, and all later segments too (KAFKA-20609).
+    fn local_time_ms(&self, segment: &LocalSegment) -> i64 {
+        match segment.max_timestamp_ms > self.now_ms {
+            true => segment.written_ms,
+            false => segment.max_timestamp_ms,
+        }
+    }
+
     fn uploaded_end(&self) -> Offset {
         let Replica { log_start, local_start, lineage, .. } = self.replica;
         self.remote.covered_end(local_start.max(log_start), lineage)
@@ -278,7 +294,7 @@ impl<'a> Planner<'a> {
 /// Returns the end offset, estimated size and timestamp of the part of `segment` that starts at
 /// offset `from`.
 fn local_extent(segment: &LocalSegment, from: Offset) -> Extent {
-    let LocalSegment { base_offset, end_offset: end, size_bytes, max_timestamp_ms } = *segment;
+    let LocalSegment { base_offset, end_offset: end, size_bytes, max_timestamp_ms, .. } = *segment;
     let bytes = share(size_bytes, (base_offset, end), (from.max(base_offset), end));
     Extent { end, bytes, max_timestamp_ms }
 }

@@ -11,6 +11,7 @@ mod broker_handles;
 mod catalog_selection;
 mod cluster_description;
 mod compacted_log_copier;
+mod leader_recovery;
 mod object_io;
 mod offset_reports;
 mod partition_restore;
@@ -18,6 +19,7 @@ mod planner;
 mod restorable_offsets;
 mod restore_tasks;
 mod segment_listing;
+mod upload_query;
 mod writer;
 
 pub(crate) use broker_handles::CatalogParts;
@@ -25,6 +27,7 @@ pub(crate) use broker_handles::CatalogParts;
 use background_queries::{Jobs, Progress};
 use compacted_log_copier::Copier;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
+use keld_tiering::StoreRole;
 use restore_tasks::Adoptions;
 use std::sync::Arc;
 use writer::Writer;
@@ -60,7 +63,7 @@ impl Catalog {
     /// restored partitions, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let work = async {
-            tokio::join!(biased; self.writer.run(), self.copier.run(), self.adoptions.run())
+            tokio::join!(biased; self.writer.run(), self.copier.run(), self.adoptions.run(), leader_recovery::run(&self.parts))
         };
         tokio::select! {
             biased;
@@ -85,6 +88,8 @@ impl Catalog {
             CatalogQuery::Sources
             | CatalogQuery::Plan(_)
             | CatalogQuery::Flush
+            | CatalogQuery::Upload
+            | CatalogQuery::CheckOwner
             | CatalogQuery::TakeOver => {
                 let (name, this) = (query.to_string(), Arc::clone(&self));
                 let work = move |progress: Arc<Progress>| async move {
@@ -115,13 +120,30 @@ impl Catalog {
                 parts.remote.store.take_over().await.map_err(object_io::store_problem)?;
                 tracing::warn!(location = %parts.location(), "took over the object store's prefix");
             }
+            CatalogQuery::CheckOwner => {
+                let role = parts.remote.store.current_role().await;
+                if role.map_err(object_io::store_problem)? != StoreRole::Owner {
+                    return Err(Problem::new(
+                        format!("{} belongs to another cluster", parts.location()),
+                        "check that all brokers have the same keld.remote.location",
+                    ));
+                }
+            }
             _flush if parts.interval().is_none() => {
                 return Err(Problem::new(
                     "the catalog is turned off",
                     "set keld.remote.catalog.interval.ms above 0 on every broker",
                 ));
             }
+            CatalogQuery::Upload => {
+                return upload_query::upload(parts).await.map(CatalogResponse::Uploaded);
+            }
             _flush => {
+                // An earlier check may be a minute old, and the command promises the right store.
+                if parts.catalog_id().is_some() {
+                    parts.remote.store.current_role().await.map_err(object_io::store_problem)?;
+                    parts.remote.store.may_write().await.map_err(object_io::store_problem)?;
+                }
                 self.copier.copy_all().await?;
                 self.writer.flush().await?;
             }

@@ -100,6 +100,7 @@ impl Partition {
             followers: Followers::default(),
             brokers: None,
             dirty: DirtyFlag::default(),
+            awaits_remote_end: false,
             offline_reason: None,
         };
         Arc::new_cyclic(|this| Self {

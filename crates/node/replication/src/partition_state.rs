@@ -123,6 +123,8 @@ pub(crate) struct State {
     pub(crate) verifications: Verifications,
     /// Whether the partition is on the node's list of partitions that need background maintenance.
     pub(crate) dirty: DirtyFlag,
+    /// Whether a leader refuses requests, because remote storage may have records beyond its log.
+    pub(crate) awaits_remote_end: bool,
     /// Why the log could not be opened.
     pub(crate) offline_reason: Option<String>,
 }
@@ -184,7 +186,7 @@ impl State {
         if self.is_deleted {
             return Err(PartitionError::Deleted { partition: partition.clone() });
         }
-        let is_lost = self.has_lost_lease();
+        let is_lost = self.is_suspended();
         let Role::Leader(leadership) = &self.role else {
             return Err(PartitionError::NotLeader { partition: partition.clone(), broker });
         };
@@ -208,7 +210,7 @@ impl State {
         if self.is_deleted {
             return Err(PartitionError::Deleted { partition: partition.clone() });
         }
-        if epoch == LeaderEpoch::NONE || self.has_lost_lease() {
+        if epoch == LeaderEpoch::NONE || self.is_suspended() {
             // There is no registration yet, or the current one may be outdated.
             let broker = self.local;
             return Err(PartitionError::NotLeader { partition: partition.clone(), broker });
@@ -217,6 +219,11 @@ impl State {
             Some(log) => Ok((log, epoch)),
             None => Err(PartitionError::Offline { partition: partition.clone() }),
         }
+    }
+
+    /// Whether this leader must refuse requests for now.
+    fn is_suspended(&self) -> bool {
+        (self.awaits_remote_end && matches!(self.role, Role::Leader(_))) || self.has_lost_lease()
     }
 
     /// Whether this leader's process was paused for so long that another broker may have become the

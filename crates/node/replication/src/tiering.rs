@@ -11,9 +11,11 @@ use crate::partition::Partition;
 use crate::partition_state::{Role, State};
 use crate::read::{Offsets, ReadFrom, ServedBy, end_for, offsets_of};
 use keld_log::{
-    AbortedTransaction, ExportedSegment, LocalSegment, LogError, PartitionLog, RemoteState,
+    AbortedTransaction, ExportedSegment, LocalSegment, LogConfig, LogError, PartitionLog,
+    RemoteState,
 };
 use keld_types::{LeaderEpoch, Offset};
+use std::sync::Arc;
 
 /// A consistent view of a tiered replica's offsets and local segments, used to decide which
 /// segments to upload and which to delete.
@@ -62,7 +64,8 @@ impl RemoteView {
 }
 
 impl Partition {
-    /// Whether the topic has `remote.storage.enable=true`.
+    /// Whether the topic has `remote.storage.enable=true`, or may still have remote segments from
+    /// when it had.
     pub fn is_tiered(&self) -> bool {
         self.peek(|state| state.settings.log.tiered)
     }
@@ -173,18 +176,56 @@ impl Partition {
         }) {
             return Ok(false);
         }
-        state.reset_to_remote(remote, self.env.clock.wall_ms())?;
-        let now_ms = state.brokers.as_ref().map_or(0, |brokers| brokers.now_ms());
-        let is_mirror = state.settings.mirror.is_some();
-        let State { role, followers, pending_epoch, held_at, .. } = &mut *state;
-        if let Role::Leader(leadership) = role {
-            leadership.epoch_start = remote.end;
-            *pending_epoch = (!is_mirror).then_some((leadership.epoch, remote.end));
-            *held_at = None;
-            followers.begin_anew(now_ms, remote.end, &leadership.isr);
+        state.restart_after_remote(remote, self.env.clock.wall_ms())?;
+        Ok(true)
+    }
+
+    /// Makes this replica refuse requests as a leader, until [`Self::resume_after_remote`]. Call it
+    /// before a replica that may lack uploaded records becomes the leader.
+    pub fn await_remote_end(&self) {
+        self.locked().awaits_remote_end = true;
+    }
+
+    /// Whether [`Self::await_remote_end`] is in effect.
+    pub fn awaits_remote_end(&self) -> bool {
+        self.peek(|state| state.awaits_remote_end)
+    }
+
+    /// Ends [`Self::await_remote_end`], unless the replica has left `leader_epoch`. If `remote` ends
+    /// beyond a leader's log, it replaces that log. Returns whether the wait has ended. Blocks on
+    /// I/O.
+    pub fn resume_after_remote(
+        &self,
+        leader_epoch: LeaderEpoch,
+        remote: Option<&RemoteState>,
+    ) -> Result<bool, PartitionError> {
+        let mut state = self.state();
+        if state.role.epoch() != leader_epoch {
+            return Ok(false);
+        }
+
+        let is_leader = matches!(state.role, Role::Leader(_));
+        let log_end = state.log.as_ref().map(PartitionLog::log_end_offset);
+        if let Some(remote) = remote.filter(|it| is_leader && log_end < Some(it.end)) {
+            state.restart_after_remote(remote, self.env.clock.wall_ms())?;
+        }
+        state.awaits_remote_end = false;
+        Ok(true)
+    }
+
+    /// Sets whether the log can have records in remote storage, until the partition is next
+    /// configured. Without them, the log starts at its first local offset.
+    pub fn set_tiered(&self, is_tiered: bool) {
+        let mut state = self.state();
+        if state.settings.log.tiered == is_tiered {
+            return;
+        }
+
+        Arc::make_mut(&mut state.settings).log.tiered = is_tiered;
+        if let Some(log) = &mut state.log {
+            log.set_config(LogConfig { tiered: is_tiered, ..log.config().clone() });
         }
         state.wake_all();
-        Ok(true)
     }
 
     /// Deletes a follower's log and restarts it at `remote.end`, the offset after the records in
@@ -238,6 +279,26 @@ impl Partition {
 }
 
 impl State {
+    /// Replaces the log with an empty one at `remote.end`, where a leader then begins its epoch.
+    fn restart_after_remote(
+        &mut self,
+        remote: &RemoteState,
+        wall_ms: i64,
+    ) -> Result<(), PartitionError> {
+        self.reset_to_remote(remote, wall_ms)?;
+
+        let now_ms = self.brokers.as_ref().map_or(0, |brokers| brokers.now_ms());
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.epoch_start = remote.end;
+            self.pending_epoch =
+                self.settings.mirror.is_none().then_some((leadership.epoch, remote.end));
+            self.held_at = None;
+            self.followers.begin_anew(now_ms, remote.end, &leadership.isr);
+        }
+        self.wake_all();
+        Ok(())
+    }
+
     fn reset_to_remote(&mut self, remote: &RemoteState, now_ms: i64) -> Result<(), PartitionError> {
         let Some(log) = &mut self.log else {
             return Err(PartitionError::Offline { partition: self.partition.clone() });

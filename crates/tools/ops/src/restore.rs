@@ -9,7 +9,7 @@ mod catalog_queries;
 mod report;
 mod request;
 
-pub use catalog_queries::{flush, sources};
+pub use catalog_queries::{flush, flush_catalog, sources, take_over};
 pub use report::{PartitionReport, RestoreReport, TopicReport, TopicState};
 pub use request::RestoreRequest;
 
@@ -28,6 +28,10 @@ pub async fn restore(
     monitor: &mut dyn Monitor,
 ) -> Result<RestoreReport, Failure> {
     let mut plan = catalog_queries::plan(admin, &request.selection, monitor).await?;
+    if request.selection.is_check {
+        return Ok(RestoreReport::new(&plan, request, false));
+    }
+
     let has = |target| plan.topics.iter().any(|topic| topic.target == target);
     // Repeating a finished restore must not bring back an ACL or a setting that was removed since.
     let is_finished = has(Target::Restored) && !has(Target::Absent) && !has(Target::Restoring);
@@ -45,12 +49,30 @@ pub async fn restore(
     for topic in &mut plan.topics {
         topic.configs.extend(request.configs.clone());
     }
+    if request.replicas.is_none() {
+        let brokers = catalog_queries::brokers(admin).await?.len();
+        plan.warnings.extend(fewer_replicas(&plan, brokers));
+    }
     let restore = apply::Restore { admin, request, plan: &plan, reuses_schemas };
     restore.validate().await?;
     if !request.dry_run {
         restore.run(monitor).await?;
     }
     Ok(RestoreReport::new(&plan, request, reuses_schemas))
+}
+
+/// A warning about the topics that get fewer replicas than they had.
+fn fewer_replicas(plan: &Plan, brokers: usize) -> Option<String> {
+    let absent = plan.topics.iter().filter(|topic| topic.target == Target::Absent);
+    let reduced = absent.filter(|topic| usize::from(topic.replicas.unsigned_abs()) > brokers);
+    let names: Vec<&str> = reduced.map(|topic| topic.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        let brokers = plural(brokers, "broker");
+        format!(
+            "fewer replicas than before, because the cluster has {brokers}: {}",
+            names.join(", ")
+        )
+    })
 }
 
 fn check_existing(plan: &Plan, request: &RestoreRequest, reuses_schemas: bool) -> Outcome {

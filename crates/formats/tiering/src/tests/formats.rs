@@ -6,9 +6,9 @@ use keld_types::{PartitionIndex, base64};
 
 use super::{BROKER, partition, segment};
 use crate::{
-    ClusterMarker, FormatError, Manifest, MetadataRecord, MetadataState, ObjectKind,
-    PartitionDeleteState, RemoteSegment, SegmentIndexes, SegmentState, adoption_records,
-    metadata_partition, parse_directory,
+    ClaimKind, ClusterMarker, FormatError, Manifest, MarkerOwner, MetadataRecord, MetadataState,
+    ObjectKind, PartitionDeleteState, RemoteSegment, SegmentIndexes, SegmentState, StoreClaim,
+    StoreRole, adoption_records, metadata_partition, parse_directory,
 };
 
 const PARTITION_HEX: &str = "07746f70696331959eafbe66a34d62830544d5e92400b50000002a00";
@@ -47,6 +47,7 @@ fn records_match_kafkas_encoding() {
         broker: BROKER,
         event_timestamp_ms: 3000,
         state: PartitionDeleteState::Marked,
+        expires_ms: None,
     };
     for (record, expected) in [
         (started(true), format!("010000{PARTITION_HEX}{ID_HEX}{SEGMENT_HEX}01000101")),
@@ -162,8 +163,59 @@ fn compressed_chunks_are_read_and_encrypted_ones_refused() {
 
 #[test]
 fn a_corrupt_cluster_marker_is_an_error_and_not_another_cluster_id() {
-    let marker = ClusterMarker { cluster_id: "abc".to_owned() };
+    let marker = ClusterMarker { cluster_id: "abc".to_owned(), owner: None };
     let text = String::from_utf8(marker.encode()).unwrap();
     assert_eq!(ClusterMarker::parse(text.as_bytes()), Ok(marker));
     assert!(ClusterMarker::parse(text.replace("abc", "abd").as_bytes()).is_err());
+}
+
+#[test]
+fn the_marker_tells_the_owner_from_clusters_with_its_id() {
+    let incarnation = |number| keld_types::TopicId::new(keld_types::Uuid::from_parts(1, number));
+    let owner = Some(MarkerOwner { incarnation: incarnation(1), generation: 3 });
+    let marker = ClusterMarker { cluster_id: "abc".to_owned(), owner };
+    let role = |cluster_id, number, generation| {
+        marker.role(
+            cluster_id,
+            incarnation(number),
+            StoreClaim { store_id: sample().id, generation },
+        )
+    };
+    assert_eq!([role("abc", 1, 3), role("abc", 2, 3)], [StoreRole::Owner, StoreRole::Guest]);
+    assert_eq!([role("abc", 2, 2), role("xyz", 1, 3)], [StoreRole::Reader; 2]);
+
+    let bytes = marker.encode();
+    for position in 0..bytes.len() {
+        let mut damaged = bytes.clone();
+        damaged[position] ^= 1;
+        assert!(ClusterMarker::parse(&damaged).ok().is_none_or(|it| it == marker), "{position}");
+    }
+    assert_eq!(ClusterMarker::parse(&bytes), Ok(marker));
+}
+
+#[test]
+fn the_first_claim_and_the_first_grace_period_stay_and_survive_a_snapshot() {
+    let mut state = MetadataState::default();
+    let mut apply = |record: MetadataRecord| {
+        state.apply(MetadataRecord::decode(&record.encode()).unwrap());
+        state.clone()
+    };
+    apply(MetadataRecord::Segment { partition: partition(0), segment: sample() });
+    for expires_ms in [None, Some(9000), Some(4000)] {
+        apply(MetadataRecord::PartitionDelete {
+            partition: partition(0),
+            broker: BROKER,
+            event_timestamp_ms: 3000,
+            state: PartitionDeleteState::Marked,
+            expires_ms,
+        });
+    }
+    let claim = |generation| StoreClaim { store_id: sample().id, generation };
+    apply(claim(1).record(ClaimKind::First, BROKER, 0));
+    assert_eq!(apply(claim(2).record(ClaimKind::First, BROKER, 0)).claim, Some(claim(1)));
+
+    let state = apply(claim(3).record(ClaimKind::Replacement, BROKER, 0));
+    assert_eq!(state.claim, Some(claim(3)));
+    assert_eq!(state.get(partition(0).id).unwrap().expires_ms, Some(9000));
+    assert_eq!(MetadataState::decode(&state.encode()), Ok(state));
 }

@@ -29,6 +29,7 @@ impl Fixture {
             end_offset: Offset::new(pair[1]),
             size_bytes: (pair[1] - pair[0]).unsigned_abs() * 10,
             max_timestamp_ms: pair[1] - 1,
+            written_ms: pair[1],
         });
         Self {
             state: MetadataState::default(),
@@ -214,4 +215,15 @@ fn a_segment_takes_at_most_300_bytes() {
     let Planner { remote, replica: Replica { lineage, .. }, .. } = replica.planner();
     assert!(remote.heap_bytes() <= 300 * 5_000, "{}", remote.heap_bytes());
     assert_eq!(remote.covered_end(Offset::ZERO, lineage), Offset::new(50_000));
+}
+
+#[test]
+fn a_future_timestamp_does_not_keep_segments_on_disk() {
+    let mut fixture = Fixture::new(&[(0, 0)], &[0, 10, 20, 30]);
+    fixture.policy.local_retention_ms = Some(100);
+    fixture.segments.iter_mut().for_each(|segment| segment.max_timestamp_ms = 5000);
+    fixture.segments[1].written_ms = 950;
+    fixture.upload(1, &[(0, 0)], 20);
+    assert_eq!(fixture.planner().trim_below(), Some(Offset::new(10)));
+    assert_eq!([800, 950].map(|since_ms| fixture.planner().should_roll(since_ms)), [true, false]);
 }

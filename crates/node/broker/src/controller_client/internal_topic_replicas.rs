@@ -1,5 +1,5 @@
-//! Raises the replication factor of Keld's own topics: `_schemas`, the audit log and the state of
-//! pipes. Each is created on first use, with at most as many replicas as there are brokers then.
+//! Raises the replication factor of Keld's own topics: `_schemas`, the audit log, the state of
+//! pipes and the metadata of remote segments. Each is created on first use, with at most as many replicas as there are brokers then.
 //!
 //! A broker that joins adds itself as a replica, up to `keld.internal.topics.min.replicas`. It does
 //! so only until a topic has first reached that count, so that it does not undo a later
@@ -10,7 +10,8 @@ use super::client::ControllerClient;
 use crate::common::node_context::NodeContext;
 use keld_controller::{Command, Reply};
 use keld_links::MIRROR_LINK;
-use keld_metadata::{ClusterImage, ConfigResource};
+use keld_metadata::{ClusterImage, ConfigResource, PartitionRegistration};
+use keld_tiering::METADATA_TOPIC;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::AlterPartitionReassignmentsRequest;
 use keld_wire::messages::alter_partition_reassignments_request::{
@@ -43,7 +44,7 @@ enum NextStep {
     /// add itself as a replica.
     Done,
     Wait,
-    Reassign(Vec<BrokerId>),
+    Reassign(Vec<(PartitionIndex, Vec<BrokerId>)>),
 }
 
 /// Adds this broker as a replica of each of Keld's topics that has too few. Runs until all have
@@ -63,6 +64,10 @@ async fn follow_metadata(node_context: &NodeContext, controller: &ControllerClie
     let clock = &node_context.env.clock;
     let mut published = node_context.watch_published();
     let mut pending = BTreeSet::from(TOPICS.map(TopicName::new));
+    let tiering = node_context.config().tiering.as_ref().map(|it| it.metadata_topic);
+    if tiering.is_some_and(|topic| topic.replication_factor.is_none()) {
+        pending.insert(TopicName::new(METADATA_TOPIC));
+    }
     let (mut active_since, mut existing) = (None, BTreeSet::new());
     while !pending.is_empty() {
         let (image, now) = (node_context.image(), clock.monotonic());
@@ -110,40 +115,48 @@ async fn follow_metadata(node_context: &NodeContext, controller: &ControllerClie
 
 fn next_step(node_context: &NodeContext, image: &ClusterImage, topic: &TopicName) -> NextStep {
     let config = node_context.config();
-    let partition = image.partition_of(topic, PartitionIndex::new(0));
-    let settled =
-        partition.filter(|it| it.adding_replicas.is_empty() && it.removing_replicas.is_empty());
-    let Some(partition) = settled else { return NextStep::Wait };
+    let Some(found) = image.topic(topic) else { return NextStep::Wait };
+    let is_moving = |it: &PartitionRegistration| {
+        !it.adding_replicas.is_empty() || !it.removing_replicas.is_empty()
+    };
+    if found.partitions.values().any(|partition| is_moving(partition)) {
+        return NextStep::Wait;
+    }
     let is_cordoned = config.log_dirs.iter().all(|dir| config.cordoned_log_dirs.contains(dir));
     // A link sets the replication factor of its mirror topics.
     let is_mirror = image
         .config(&ConfigResource::topic(topic.as_str()))
         .is_some_and(|options| options.contains_key(MIRROR_LINK));
     let wanted = usize::try_from(config.topics.internal_replicas_min).unwrap_or(0);
-    if is_cordoned || is_mirror || partition.replicas.len() >= wanted.min(image.brokers.len()) {
-        NextStep::Done
-    } else if partition.replicas.contains(&config.node_id) {
-        // Another broker's concurrent reassignment may still remove this one.
-        NextStep::Wait
-    } else {
-        NextStep::Reassign(partition.replicas.iter().copied().chain([config.node_id]).collect())
+    let wanted = wanted.min(image.brokers.len());
+    let short: Vec<_> =
+        found.partitions.iter().filter(|(_, it)| it.replicas.len() < wanted).collect();
+    if is_cordoned || is_mirror || short.is_empty() {
+        return NextStep::Done;
     }
+
+    let without_this = short.into_iter().filter(|(_, it)| !it.replicas.contains(&config.node_id));
+    let additions: Vec<_> = without_this
+        .map(|(index, it)| (*index, it.replicas.iter().copied().chain([config.node_id]).collect()))
+        .collect();
+    // Another broker's concurrent reassignment may still remove this one.
+    if additions.is_empty() { NextStep::Wait } else { NextStep::Reassign(additions) }
 }
 
 async fn reassign(
     controller: &ControllerClient,
     topic: &TopicName,
-    replicas: &[BrokerId],
+    replicas: &[(PartitionIndex, Vec<BrokerId>)],
 ) -> ErrorCode {
-    let partition = ReassignablePartition {
-        partition_index: 0,
+    let partitions = replicas.iter().map(|(index, replicas)| ReassignablePartition {
+        partition_index: index.get(),
         replicas: Some(replicas.iter().map(|id| id.get()).collect()),
         ..ReassignablePartition::default()
-    };
+    });
     let request = AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic {
             name: topic.as_str().into(),
-            partitions: vec![partition],
+            partitions: partitions.collect(),
             ..ReassignableTopic::default()
         }],
         ..AlterPartitionReassignmentsRequest::default()

@@ -172,6 +172,7 @@ impl Publisher {
         let undeleted = self.undelete_topics(after, &touched).await;
         self.open_partitions(after, &touched, progress).await;
         self.drop_replicas(after, &touched).await;
+        self.parts.tiering.iter().for_each(|tiering| tiering.hold_doubtful_leaders(loaded));
         let applied = self.apply_registrations(after, &touched);
         self.parts.writer.set_image(after);
         if let Some(authorizer) = &self.parts.authorizer {

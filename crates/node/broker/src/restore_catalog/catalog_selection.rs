@@ -1,11 +1,15 @@
 //! Finds the restore catalogs in the object store, and chooses the version that a restore uses.
 
 use super::broker_handles::{CatalogParts, overrides};
-use super::object_io::{read_version, store_problem, versions};
-use keld_catalog::{Id, Metadata, PlanRequest, Problem, Source, Storage, TopicEntry, object_keys};
+use super::object_io::{read_marker, read_version, store_problem, versions};
+use keld_catalog::{
+    History, Id, Mark, Metadata, PlanRequest, Problem, Source, Storage, TopicEntry,
+    current_histories, object_keys,
+};
 use keld_links::Origins;
 use keld_types::TopicName;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// How many versions of a catalog's metadata are searched for a deleted topic.
 const VERSIONS_SEARCHED_MAX: usize = 1_000;
@@ -22,6 +26,9 @@ pub(super) struct Selection {
     /// The number of restore catalogs from other clusters in the object store, not counting the
     /// selected catalog.
     pub(super) alternatives: usize,
+    /// The number of offsets in each selected topic that has some and keeps them in the store.
+    /// `None` if the mark cannot be read.
+    records: Option<BTreeMap<Id, i64>>,
 }
 
 /// The write times of one restore catalog's metadata versions and marks (offset snapshots),
@@ -50,35 +57,108 @@ pub(super) async fn list(parts: &CatalogParts) -> Result<Vec<Source>, Problem> {
     Ok(sources)
 }
 
-/// Chooses the newest restore catalog that has the topics that `request` asks for. A catalog in
-/// which they have records is preferred, because clients of a wiped cluster often recreate them
-/// empty.
+/// Chooses the catalog in which the topics that `request` asks for have records. Clients of a wiped
+/// cluster often recreate them empty, so the newest need not be it. Fails if several have records,
+/// unless one was restored from the others.
 pub(super) async fn select(
     parts: &CatalogParts,
     request: &PlanRequest,
 ) -> Result<Selection, Problem> {
-    let (all, own) = (catalogs(parts, request.source).await?, parts.catalog_id());
-    let may_be_own =
-        !request.topics.is_empty() || request.source.is_some() || request.at_ms.is_some();
-    let mut best: Option<(u8, Selection)> = None;
+    let own = parts.catalog_id();
+    let source = if request.is_check { own } else { request.source };
+    let all = catalogs(parts, source).await?;
+    if request.is_check && (own.is_none() || all.is_empty()) {
+        let message = format!("{} has no catalog of this cluster", parts.location());
+        return Err(Problem::new(message, "run `keld restore --flush`"));
+    }
+
+    let may_be_own = !request.topics.is_empty() || source.is_some() || request.at_ms.is_some();
+    let mut filled = Vec::new();
+    let mut empty = Vec::new();
     for catalog in all.iter().filter(|catalog| may_be_own || Some(catalog.id) != own) {
         let Some(mut selection) = catalog.select(parts, request).await? else { continue };
         let others = all.iter().filter(|it| it.id != catalog.id && Some(it.id) != own);
         selection.alternatives = others.count();
-        let worth = |topic: &TopicEntry| match topic.storage {
-            Storage::Tiered => 2,
-            Storage::Copied if !request.topics.is_empty() => 2,
-            Storage::Copied | Storage::Local => u8::from(!topic.name.starts_with('_')),
-        };
-        match selection.metadata.topics.iter().map(worth).max().unwrap_or(0) {
-            2 => return Ok(selection),
-            worth if best.as_ref().is_none_or(|best| worth > best.0) => {
-                best = Some((worth, selection))
-            }
-            _less => {}
+        if selection.is_empty() { empty.push(selection) } else { filled.push(selection) }
+    }
+    if !filled.is_empty() {
+        return choose(parts, filled).await;
+    }
+
+    // A mark can be older than the first uploads.
+    let worth = |topic: &TopicEntry| match topic.storage {
+        Storage::Tiered => 2,
+        Storage::Copied if !request.topics.is_empty() => 2,
+        Storage::Copied | Storage::Local => u8::from(!topic.name.starts_with('_')),
+    };
+    let best =
+        empty.into_iter().min_by_key(|it| Reverse(it.metadata.topics.iter().map(worth).max()));
+    best.ok_or_else(|| not_found(parts, request, &all))
+}
+
+/// Returns the one of `candidates` that no other supersedes, or lists those for the user.
+async fn choose(
+    parts: &CatalogParts,
+    mut candidates: Vec<Selection>,
+) -> Result<Selection, Problem> {
+    let marker = read_marker(parts.store()).await?.and_then(Result::ok);
+    let owner = marker.and_then(|it| it.owner).map(|it| Id::from(it.incarnation));
+    let histories: Vec<History> = candidates.iter().map(|it| it.history(owner)).collect();
+    let current = current_histories(&histories);
+    if let [only] = current[..] {
+        return Ok(candidates.swap_remove(only));
+    }
+
+    let lines = current.iter().filter_map(|at| candidates.get(*at)).map(|it| {
+        let records = it.records.as_ref().map(|records| records.values().sum::<i64>().to_string());
+        let records = records.unwrap_or_else(|| "an unknown number of".to_owned());
+        let current = if it.source.is_current { ", this cluster's" } else { "" };
+        format!("{} ({records} records{current})", it.source.id)
+    });
+    Err(Problem::new(
+        format!(
+            "several catalogs in {} have records for this restore, newest first: {}",
+            parts.location(),
+            lines.collect::<Vec<_>>().join(", ")
+        ),
+        "choose one with --source ID; `keld restore --list` shows their times",
+    ))
+}
+
+impl Selection {
+    fn is_empty(&self) -> bool {
+        self.records.as_ref().is_some_and(BTreeMap::is_empty)
+    }
+
+    fn history(&self, owner: Option<Id>) -> History {
+        let entries = &self.metadata.topics;
+        let origins = entries.iter().flat_map(|topic| Origins::of(Some(&topic.configs)).0);
+        History {
+            topics: match &self.records {
+                Some(records) => records.keys().copied().collect(),
+                None => entries.iter().map(|topic| topic.id).collect(),
+            },
+            ancestors: origins.map(|origin| origin.id.into()).collect(),
+            oldest_ms: self.source.oldest_ms,
+            newest_ms: self.source.newest_ms,
+            is_owner: owner == Some(self.source.id),
+            is_current: self.source.is_current,
         }
     }
-    best.map(|(_, selection)| selection).ok_or_else(|| not_found(parts, request, &all))
+}
+
+/// Counts the offsets of the `topics` whose records are in the store. Unless they are requested by
+/// name, topics such as `_schemas` do not count, because every cluster fills them.
+fn count_records(topics: &[TopicEntry], mark: &Mark, request: &PlanRequest) -> BTreeMap<Id, i64> {
+    let stored = topics.iter().filter(|topic| {
+        topic.storage != Storage::Local
+            && (!request.topics.is_empty() || !topic.name.starts_with('_'))
+    });
+    let counts = stored.filter_map(|topic| {
+        let partitions = mark.partitions.get(&topic.id)?.values();
+        Some((topic.id, partitions.map(|it| it.end - it.start).sum::<i64>()))
+    });
+    counts.filter(|(_, count)| *count > 0).collect()
 }
 
 fn not_found(parts: &CatalogParts, request: &PlanRequest, all: &[CatalogVersions]) -> Problem {
@@ -154,17 +234,21 @@ impl CatalogVersions {
     }
 
     /// Selects the version of this restore catalog that was current at the requested time. If no
-    /// time is given, selects the newest version that contains the requested topics.
+    /// time is given, selects the newest version in which the requested topics have records, or else
+    /// the newest that contains them.
     async fn select(
         &self,
         parts: &CatalogParts,
         request: &PlanRequest,
     ) -> Result<Option<Selection>, Problem> {
         let at_ms = request.at_ms.unwrap_or(i64::MAX);
-        let searched = match request.at_ms.is_none() && !request.topics.is_empty() {
-            true => VERSIONS_SEARCHED_MAX,
-            false => 1,
-        };
+        let searched =
+            match request.at_ms.is_none() && !request.topics.is_empty() && !request.is_check {
+                true => VERSIONS_SEARCHED_MAX,
+                false => 1,
+            };
+        let mut newest_empty = None;
+        let mut counted = Vec::new();
         for version in (0..self.metadata.partition_point(|it| *it <= at_ms)).rev().take(searched) {
             let mut metadata = self.read(parts, version).await?;
             let source = self.source(parts, &metadata);
@@ -174,11 +258,21 @@ impl CatalogVersions {
             let until_ms = self.metadata.get(version + 1).map_or(at_ms, |next| at_ms.min(next - 1));
             let mark_times =
                 self.marks[..self.marks.partition_point(|it| *it <= until_ms)].to_vec();
-            if metadata.topics.len() >= request.topics.len() && !mark_times.is_empty() {
-                return Ok(Some(Selection { source, metadata, mark_times, alternatives: 0 }));
+            let ids: Vec<Id> = metadata.topics.iter().map(|topic| topic.id).collect();
+            let is_new = ids.len() >= request.topics.len() && !counted.contains(&ids);
+            let Some(mark_ms) = mark_times.last().copied().filter(|_| is_new) else { continue };
+            counted.push(ids);
+
+            let mark =
+                read_version::<Mark>(parts.store(), &object_keys::marks(self.id), mark_ms).await?;
+            let records = mark.ok().map(|it| count_records(&metadata.topics, &it, request));
+            let selection = Selection { source, metadata, mark_times, alternatives: 0, records };
+            if !selection.is_empty() {
+                return Ok(Some(selection));
             }
+            newest_empty.get_or_insert(selection);
         }
-        Ok(None)
+        Ok(newest_empty)
     }
 }
 
@@ -188,5 +282,6 @@ fn is_requested(parts: &CatalogParts, request: &PlanRequest, topic: &TopicEntry)
     let target = TopicName::new(request.rename.as_ref().unwrap_or(&topic.name).as_str());
     let chosen = Origins::of(overrides(&parts.node_context.image(), &target)).0.pop();
     let chosen = chosen.filter(|it| it.ranges.is_some() && it.topic.as_str() == topic.name);
+    let chosen = chosen.filter(|_| !request.is_check);
     request.topics.contains(&topic.name) && chosen.is_none_or(|it| it.id == topic.id.topic_id())
 }

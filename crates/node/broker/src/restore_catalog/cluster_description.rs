@@ -2,7 +2,7 @@
 
 use super::broker_handles::overrides;
 use crate::common::node_context::NodeContext;
-use crate::controller_client::AUDIT_TOPIC;
+use crate::controller_client::{AUDIT_TOPIC, SHARE_STATE_TOPIC};
 use keld_catalog::{AclEntry, Configs, Metadata, Quota, Settings, Storage, TopicEntry};
 use keld_config::{NodeConfig, Scope, TopicConfig, definition, describe_configs};
 use keld_links::{MirrorOptions, REMOTE_ORIGIN, RESTORE_LINK, is_cluster_internal, is_link_option};
@@ -11,25 +11,30 @@ use keld_security::acl::Acl;
 use keld_types::TopicName;
 use std::collections::BTreeSet;
 
-/// The topic configs that decide which records a topic retains. The restore catalog records their
-/// values even if they are inherited from the broker's defaults.
-const INHERITED: [&str; 6] = [
+/// The schema registry's topic.
+pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
+
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
+
+/// The topic configs that decide which records a topic retains or can lose. The restore catalog
+/// records their values even if they are inherited from the broker's defaults.
+const INHERITED: [&str; 7] = [
     "cleanup.policy",
     "delete.retention.ms",
     "min.compaction.lag.ms",
+    MIN_ISR,
     "remote.storage.enable",
     "retention.bytes",
     "retention.ms",
 ];
 
 /// Prefixes of the broker configs that the restore catalog omits because they are specific to one
-/// cluster: its files, listeners, object store and operations in progress.
-const LOCAL_BROKER_OPTIONS: [&str; 12] = [
+/// cluster: its files, listeners and operations in progress.
+const LOCAL_BROKER_OPTIONS: [&str; 11] = [
     "cordoned.",
     "keld.balancer.demoted.",
     "keld.balancer.drained.",
     "keld.balancer.state.",
-    "keld.remote.",
     "keld.topic.purged.",
     "listener",
     "rlmm.",
@@ -37,6 +42,13 @@ const LOCAL_BROKER_OPTIONS: [&str; 12] = [
     "sasl.",
     "ssl.",
     "metric",
+];
+
+/// The internal topics with users' state that the catalog omits, each with its content.
+const UNCOPIED_TOPICS: [(&str, &str); 3] = [
+    (AUDIT_TOPIC, "the audit log"),
+    ("__keld_pipes", "pipes"),
+    (SHARE_STATE_TOPIC, "the state of share groups"),
 ];
 
 /// Whether a restore is filling the topic.
@@ -98,7 +110,49 @@ pub(super) fn metadata(node_context: &NodeContext, image: &ClusterImage) -> Meta
         acls: acls.collect(),
         settings: settings(image),
         scram_users: users.into_iter().cloned().collect(),
+        omitted: omitted(image),
     }
+}
+
+/// The names of what users have set up in the cluster, but the catalog does not hold.
+fn omitted(image: &ClusterImage) -> Vec<String> {
+    let mut names = BTreeSet::new();
+    for (resource, configs) in image.configs.iter() {
+        let name = &resource.name;
+        match resource.resource_type {
+            ConfigResourceType::Broker if !name.is_empty() => {
+                names.extend(
+                    configs.keys().map(|option| format!("option {option} of broker {name}")),
+                );
+            }
+            ConfigResourceType::Broker => {
+                let lost = configs.keys().filter(|option| !is_portable(Scope::Broker, option));
+                names.extend(lost.filter_map(|option| omitted_option(option)));
+            }
+            ConfigResourceType::ClientMetrics => {
+                names.insert(format!("client metrics subscription {name}"));
+            }
+            _restored => {}
+        }
+    }
+    names.retain(|name| !name.contains(".throttled.rate "));
+
+    for (topic, content) in UNCOPIED_TOPICS {
+        names.extend(image.topic(&TopicName::new(topic)).map(|_| content.to_owned()));
+    }
+    if !image.delegation_tokens.is_empty() {
+        names.insert("delegation tokens".to_owned());
+    }
+    names.into_iter().collect()
+}
+
+/// Names a cluster-wide option that is not restored. `None` if it records an operation in progress.
+fn omitted_option(option: &str) -> Option<String> {
+    if let Some((link, _)) = option.strip_prefix("keld.link.").and_then(|it| it.split_once('.')) {
+        return Some(format!("cluster link {link}"));
+    }
+    let is_state = ["keld.balancer.", "keld.topic.purged."].iter().any(|it| option.starts_with(it));
+    (!is_state && !option.ends_with(".throttled.rate")).then(|| format!("broker option {option}"))
 }
 
 fn topic_entry(

@@ -3,11 +3,13 @@
 //!
 //! Each time the restore catalog takes an offset snapshot (a mark), the records appended since the
 //! last upload are added to the copy. A new full copy, called a generation, begins when the copy
-//! has grown well beyond the compacted log, or can no longer be continued.
+//! has grown well beyond the compacted log, or can no longer be continued. If the log was
+//! truncated below the copy's end, the new generation is marked as a fork.
 
 use super::broker_handles::CatalogParts;
-use super::cluster_description::storage_of;
+use super::cluster_description::{SCHEMAS_TOPIC, storage_of};
 use super::object_io::store_problem;
+use crate::tiering::shared_handles::BackupPart;
 use bytes::{Bytes, BytesMut};
 use keld_catalog::{
     Chunk, DeletedTopic, Generation, Id, PartitionKey, Problem, Storage, generations, object_keys,
@@ -16,9 +18,10 @@ use keld_log::ReadBounds;
 use keld_object_store::ObjectStore;
 use keld_record::stored_batches;
 use keld_replication::{Partition, Role};
-use keld_types::{LeaderEpoch, Offset};
+use keld_types::{LeaderEpoch, Offset, PartitionIndex};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The size in bytes at which one object of a compacted partition's copy in the store ends and the
@@ -27,6 +30,11 @@ const CHUNK_BYTES: usize = 16 << 20;
 /// The number of small objects after which a compacted partition's copy in the store is replaced by
 /// a new full copy. This bounds the number of requests in a restore.
 const SMALL_CHUNKS_MAX: u64 = 1_500;
+/// How often new schemas are copied. They must reach the store before the records that use them,
+/// or a restored registry would give their IDs to other schemas.
+const SCHEMAS_INTERVAL: Duration = Duration::from_millis(250);
+/// The same while copies fail.
+const SCHEMAS_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Copies the compacted partitions that this broker leads to the object store.
 #[derive(Debug)]
@@ -47,6 +55,8 @@ struct CopyState {
     /// object store.
     leader_epoch: LeaderEpoch,
     last: Option<Chunk>,
+    /// The leader epoch of the last copied offset. With the offset, it identifies the record.
+    last_epoch: Option<LeaderEpoch>,
     chunks: u64,
     bytes: u64,
 }
@@ -85,15 +95,50 @@ impl Copier {
     }
 
     pub(super) async fn run(&self) {
+        if self.parts.interval().is_none() {
+            return;
+        }
+
         let mut is_failing = false;
+        let mut schemas_interval = SCHEMAS_INTERVAL;
         loop {
-            self.wanted.notified().await;
+            tokio::select! {
+                biased;
+                () = self.wanted.notified() => {}
+                () = self.parts.sleep(schemas_interval) => {
+                    // The next run for all partitions reports a failure.
+                    let is_copied = self.copy_schemas().await.is_ok();
+                    schemas_interval = if is_copied { SCHEMAS_INTERVAL } else { SCHEMAS_BACKOFF };
+                    continue;
+                }
+            }
+
             let result = self.copy_all().await;
+            let lasting = result.as_ref().err().filter(|_| is_failing).map(ToString::to_string);
+            self.parts.remote.report_backup(BackupPart::CompactedTopics, lasting);
             if let Some(error) = result.as_ref().err().filter(|_| !is_failing) {
                 tracing::warn!(%error, "cannot copy a compacted partition to the object store; retrying");
             }
             is_failing = result.is_err();
         }
+    }
+
+    async fn copy_schemas(&self) -> Result<(), Problem> {
+        let replica = self.parts.partitions.partition(SCHEMAS_TOPIC, PartitionIndex::new(0));
+        let Some(replica) = replica else { return Ok(()) };
+        let Role::Leader(leadership) = replica.role() else { return Ok(()) };
+        let key = Id::of_partition(replica.id());
+        let node_context = &self.parts.node_context;
+        let topic = &replica.topic_partition().topic;
+        if replica.offsets().is_none_or(|it| it.high_watermark.get() <= self.copied_end(key))
+            || storage_of(&node_context.config(), &node_context.image(), topic)
+                != Some(Storage::Copied)
+        {
+            return Ok(());
+        }
+
+        let _turn = self.turn.lock().await;
+        self.copy(key, &replica, leadership.epoch).await
     }
 
     /// Brings the object store copy of every locally led compacted partition up to date. Returns
@@ -135,21 +180,30 @@ impl Copier {
         let Some(log) = LogState::of(partition).filter(|log| log.high_watermark > log.start) else {
             return Ok(());
         };
-        let known = self.copies().get(&key).copied();
+        let known = self.copies().get(&key).copied().filter(|it| it.leader_epoch == leader_epoch);
         let mut state = match known {
             Some(state) => state,
             None => {
                 self.parts.remote.store.may_write().await.map_err(store_problem)?;
                 let stored = generations(list(store, key).await?);
-                CopyState::new(leader_epoch, stored.last().filter(|it| it.resumes_at.is_none()))
+                let newest = stored.last().filter(|it| it.resumes_at.is_none());
+                let state = CopyState::new(leader_epoch, newest);
+                CopyState { last_epoch: last_epoch(store, key, state.last).await?, ..state }
             }
         };
         self.copies().insert(key, state);
-        if state.last.is_some_and(|last| (log.high_watermark..=log.end).contains(&last.end)) {
+
+        // A damaged last chunk has no epoch. That needs a new generation, but shows no truncation.
+        let logged = state.last.and_then(|last| epoch_before(partition, last.end));
+        let is_unverified = logged.is_some() && logged != state.last_epoch;
+        let has_diverged = (is_unverified && state.last_epoch.is_some())
+            || state.last.is_some_and(|last| last.end > log.end);
+        let may_continue = !is_unverified && !has_diverged;
+        if may_continue && state.last.is_some_and(|last| last.end >= log.high_watermark) {
             return Ok(());
         }
         let retention_ms = self.parts.node_context.config().catalog.retention_ms;
-        let continued = state.continued(&log, now_ms, retention_ms);
+        let continued = state.continued(&log, now_ms, retention_ms).filter(|_| may_continue);
         let mut chunk = continued.unwrap_or_else(|| {
             let generation_ms = now_ms.max(state.last.map_or(0, |last| last.generation_ms + 1));
             state = CopyState::new(leader_epoch, None);
@@ -164,15 +218,20 @@ impl Copier {
                 bytes: 0,
             }
         });
+        if has_diverged {
+            let name = format!("{}/{}", object_keys::copies(key), chunk.name());
+            store.put(&name, Bytes::new()).await.map_err(store_problem)?;
+        }
         while chunk.end < log.high_watermark {
             let (source, start) = (Arc::clone(partition), chunk.end);
-            let (bytes, end) =
+            let (bytes, end, epoch) =
                 self.parts.on_log(move || read(&source, start, log.high_watermark)).await?;
             chunk = Chunk { start, end, written_ms: now_ms, bytes: bytes.len() as u64, ..chunk };
             let name = format!("{}/{}", object_keys::copies(key), chunk.name());
             store.put(&name, bytes).await.map_err(store_problem)?;
             (state.last, state.chunks, state.bytes) =
                 (Some(chunk), state.chunks + 1, state.bytes + chunk.bytes);
+            state.last_epoch = epoch;
             self.copies().insert(key, state);
         }
         match continued {
@@ -186,7 +245,13 @@ impl CopyState {
     fn new(leader_epoch: LeaderEpoch, generation: Option<&Generation>) -> Self {
         let chunks = generation.map_or(&[][..], |it| &it.chunks);
         let bytes = chunks.iter().map(|chunk| chunk.bytes).sum();
-        Self { leader_epoch, last: chunks.last().copied(), chunks: chunks.len() as u64, bytes }
+        Self {
+            leader_epoch,
+            last: chunks.last().copied(),
+            last_epoch: None,
+            chunks: chunks.len() as u64,
+            bytes,
+        }
     }
 
     /// Returns the last chunk of a compacted partition's copy in the object store, if that copy can
@@ -222,13 +287,18 @@ impl LogState {
 }
 
 /// Reads whole batches from offset `start` up to `limit`, enough for one object of the partition's
-/// copy in the store. Returns them with their end offset. Blocks.
-fn read(partition: &Partition, start: i64, limit: i64) -> Result<(Bytes, i64), String> {
+/// copy in the store. Returns them with their end offset and last leader epoch. Blocks.
+fn read(
+    partition: &Partition,
+    start: i64,
+    limit: i64,
+) -> Result<(Bytes, i64, Option<LeaderEpoch>), String> {
     let failed = |error: &dyn std::fmt::Display| {
         format!("cannot read {}: {error}", partition.topic_partition())
     };
     let (mut chunk, mut next, offset_max) =
         (BytesMut::new(), Offset::new(start), Offset::new(limit));
+    let mut epoch = None;
     while next < offset_max && chunk.len() < CHUNK_BYTES {
         let bytes_max = CHUNK_BYTES - chunk.len();
         let bounds = ReadBounds { offset_max, bytes_max, min_one_batch: true, with_aborted: false };
@@ -242,12 +312,38 @@ fn read(partition: &Partition, start: i64, limit: i64) -> Result<(Bytes, i64), S
                 .map_err(|error| failed(&error))?;
             chunk.extend_from_slice(batch.bytes());
             next = batch.header().next_offset();
+            epoch = known(batch.header().partition_leader_epoch);
         }
         if next <= before {
             return Err(failed(&format!("there is no batch at offset {before}")));
         }
     }
-    Ok((chunk.freeze(), next.get()))
+    Ok((chunk.freeze(), next.get(), epoch))
+}
+
+/// Batches of the oldest formats have no leader epoch.
+fn known(epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+    (epoch.get() >= 0).then_some(epoch)
+}
+
+/// The leader epoch of the offset before `end` in the partition's log.
+fn epoch_before(partition: &Partition, end: i64) -> Option<LeaderEpoch> {
+    partition.with_log(|log| {
+        log.epoch_entries().iter().rfind(|(_, start)| start.get() < end).map(|(epoch, _)| *epoch)
+    })?
+}
+
+/// The leader epoch of the last batch in the stored chunk `last`.
+async fn last_epoch(
+    store: &dyn ObjectStore,
+    key: PartitionKey,
+    last: Option<Chunk>,
+) -> Result<Option<LeaderEpoch>, Problem> {
+    let Some(last) = last else { return Ok(None) };
+    let name = format!("{}/{}", object_keys::copies(key), last.name());
+    let bytes = store.get(&name, None).await.map_err(store_problem)?;
+    let batch = stored_batches(bytes.unwrap_or_default()).last().and_then(Result::ok);
+    Ok(batch.and_then(|batch| known(batch.header().partition_leader_epoch)))
 }
 
 /// Lists the chunk objects in which a compacted partition has been copied to the object store.

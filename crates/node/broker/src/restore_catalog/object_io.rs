@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use keld_catalog::{Problem, object_keys};
 use keld_object_store::{ObjectStore, StoreError};
+use keld_tiering::{ClusterMarker, FormatError, MARKER_KEY};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -33,6 +34,14 @@ pub(super) async fn read<T, E: Display>(
     }
     // The damage may have happened in transit.
     Ok(attempt(store.get(key, None).await.map_err(store_problem)?))
+}
+
+/// Reads the ownership marker, if there is one.
+pub(super) async fn read_marker(
+    store: &dyn ObjectStore,
+) -> Result<Option<Result<ClusterMarker, FormatError>>, Problem> {
+    let content = store.get(MARKER_KEY, None).await.map_err(store_problem)?;
+    Ok(content.map(|bytes| ClusterMarker::parse(&bytes)))
 }
 
 /// Reads the version of a restore catalog object, either cluster metadata or an offset snapshot,

@@ -10,6 +10,7 @@ use super::broker_handles::{CatalogParts, cluster_problem};
 use super::compacted_log_copier;
 use super::object_io::read;
 use super::segment_listing::{ListedSegment, Listing};
+use crate::tiering::planner_input::topic_config;
 use bytes::{Bytes, BytesMut};
 use keld_catalog::{Problem, generation_for, generations, object_keys};
 use keld_links::Origins;
@@ -49,7 +50,9 @@ impl Replay<'_> {
         if range.is_empty() {
             return self.start_at(range.start).await;
         }
-        let is_tiered = self.partition.is_tiered();
+        let node_context = &self.parts.node_context;
+        let topic = &self.partition.topic_partition().topic;
+        let is_tiered = topic_config(node_context, &node_context.image(), topic).tiering.enabled;
         match is_tiered {
             true => self.restore_segments(range.clone()).await?,
             false => self.restore_copy(origin.id, range.clone()).await?,
@@ -87,6 +90,13 @@ impl Replay<'_> {
         }
     }
 
+    /// Registers the stored segments of all origins that end after `start`.
+    pub(super) async fn adopt_all(&self, start: Offset) -> Result<(), Problem> {
+        let index = self.partition.id().partition;
+        let listing = Listing::read(self.parts.store(), self.origins, index, i64::MAX).await?;
+        self.adopt(&listing, start).await.map(drop)
+    }
+
     async fn restore_segments(&self, range: Range<Offset>) -> Result<(), Problem> {
         let (store, index) = (self.parts.store(), self.partition.id().partition);
         let listing = Listing::read(store, self.origins, index, range.end.get()).await?;
@@ -114,6 +124,7 @@ impl Replay<'_> {
         let adopt = |ListedSegment { owner, segment, .. }: &ListedSegment| match metadata
             .with_index(owner.id, |index| index.get_same(segment).is_some())
         {
+            _ if owner.id == self.partition.id() => segment.clone(),
             Ok(true) => segment.adopted_from(owner),
             Ok(false) | Err(_) => segment.borrowed_from(owner),
         };

@@ -3,8 +3,8 @@
 use super::background_queries::Progress;
 use super::broker_handles::{CatalogParts, overrides};
 use super::catalog_selection::{self, Selection, unreadable};
-use super::cluster_description;
-use super::object_io::{read_version, store_problem};
+use super::cluster_description::{self, MIN_ISR, SCHEMAS_TOPIC};
+use super::object_io::{read_marker, read_version};
 use super::restorable_offsets::{Survey, SurveyRequest};
 use futures_util::stream::{self, StreamExt};
 use keld_catalog::{
@@ -16,7 +16,6 @@ use keld_links::{
     epoch_above,
 };
 use keld_metadata::ClusterImage;
-use keld_tiering::{ClusterMarker, MARKER_KEY};
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,8 +26,6 @@ use std::sync::atomic::Ordering;
 const CONCURRENT_PARTITIONS: usize = 8;
 /// The maximum length in bytes of a topic config value.
 const VALUE_BYTES_MAX: usize = 32_767;
-/// The schema registry's topic. `keld restore` fills it if it exists but is empty.
-const SCHEMAS_TOPIC: &str = "_schemas";
 /// The maximum number of names listed in one warning of a restore plan.
 const NAMES_SHOWN_MAX: usize = 10;
 
@@ -84,11 +81,21 @@ pub(super) async fn plan(
     planner.survey(&mut drafts, &mark, progress).await?;
     let limits = planner.limits(&drafts);
     let cut = planner.cut(&limits).await?;
-    let defaults = cluster_description::topic_defaults(&parts.node_context);
+    let (metadata, is_cluster) = (&selection.metadata, request.topics.is_empty());
+    let mut defaults = cluster_description::topic_defaults(&parts.node_context);
+    let mut settings = Settings::default();
+    if is_cluster && !request.is_check {
+        settings = planner.settings();
+    }
+    defaults.extend(settings.brokers.get(MIN_ISR).map(|it| (MIN_ISR.to_owned(), it.clone())));
+
     let topics = drafts.iter().map(|draft| planner.topic_plan(draft, &mark, &cut, &defaults));
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
     planner.warn(&drafts, &topics);
-    let (metadata, is_cluster) = (&selection.metadata, request.topics.is_empty());
+    if is_cluster && !metadata.omitted.is_empty() {
+        planner.warnings.push(format!("the store does not have: {}", metadata.omitted.join(", ")));
+    }
+
     let has_user = |user: &&String| planner.image.scram.keys().any(|(_, known)| known == *user);
     let scram_users =
         metadata.scram_users.iter().filter(|user| is_cluster && !has_user(user)).cloned().collect();
@@ -99,13 +106,9 @@ pub(super) async fn plan(
         groups: if request.rename.is_none() { groups(cut.groups, &topics) } else { Vec::new() },
         topics,
         acls: if is_cluster { metadata.acls.clone() } else { Vec::new() },
-        settings: if is_cluster {
-            unset(metadata.settings.clone(), &planner.image)
-        } else {
-            Settings::default()
-        },
+        settings,
         scram_users,
-        prefix_owner: prefix_owner(parts).await?,
+        prefix_owner: prefix_owner(parts, selection.source.is_current).await?,
         warnings: planner.warnings,
     })
 }
@@ -153,7 +156,8 @@ impl<'a> Planner<'a> {
         });
         let earlier = Origins::of(overrides(&self.image, &name)).0.pop();
         let earlier = earlier.filter(|it| it.id == entry.id.topic_id()).and_then(|it| it.ranges);
-        let target = match (self.image.topic(&name), &earlier) {
+        let existing = self.image.topic(&name).filter(|_| !self.request.is_check);
+        let target = match (existing, &earlier) {
             (None, _) => Target::Absent,
             (Some(_), None) => Target::Exists,
             (Some(_), Some(_)) if cluster_description::is_restoring(&self.image, &name) => {
@@ -189,9 +193,19 @@ impl<'a> Planner<'a> {
                     newest.as_ref().and_then(|it| it.partition(key)).copied().unwrap_or(marked);
                 let (storage, origins, ends_at_mark) =
                     (draft.entry.storage, &draft.origins, self.request.at_ms.is_some());
+                let has_schemas = draft.entry.name == SCHEMAS_TOPIC;
                 requests.push(
-                    SurveyRequest { key, storage, origins, marked, newest, ends_at_mark }
-                        .run(store),
+                    SurveyRequest {
+                        key,
+                        storage,
+                        origins,
+                        marked,
+                        newest,
+                        ends_at_mark,
+                        mark_ms: mark.time_ms,
+                        has_schemas,
+                    }
+                    .run(store),
                 );
                 owners.push(owner);
             }
@@ -316,6 +330,44 @@ impl<'a> Planner<'a> {
         })
     }
 
+    /// The catalog's settings that this cluster lacks. Warns of those for which it has other values.
+    fn settings(&mut self) -> Settings {
+        let own = cluster_description::settings(&self.image);
+        let mut settings = self.selection.metadata.settings.clone();
+        let mut kept = Vec::new();
+        let mut is_missing = |is_equal: Option<bool>, name: String| {
+            kept.extend((is_equal == Some(false)).then_some(name));
+            is_equal.is_none()
+        };
+
+        settings.brokers.retain(|name, value| {
+            let number = |text: &String| text.trim().parse::<i32>().ok();
+            // Every new cluster has this option, set from its default.
+            let found = own.brokers.get(name);
+            let found = found.filter(|own| name != MIN_ISR || number(own) >= number(value));
+            is_missing(found.map(|own| own == value), format!("broker option {name}={value}"))
+        });
+        settings.groups.retain(|group, configs| {
+            let found = own.groups.get(group);
+            is_missing(found.map(|own| own == configs), format!("the options of group {group}"))
+        });
+        settings.quotas.retain(|quota| {
+            let found = own.quotas.iter().find(|own| own.entity == quota.entity);
+            let names = quota.entity.iter();
+            let names =
+                names.map(|(kind, it)| format!("{kind} {}", it.as_deref().unwrap_or("(default)")));
+            let name = format!("the quotas of {}", names.collect::<Vec<_>>().join(" and "));
+            is_missing(found.map(|own| own == quota), name)
+        });
+
+        if !kept.is_empty() {
+            let kept = kept.join(", ");
+            self.warnings
+                .push(format!("not restored, because this cluster has other values: {kept}"));
+        }
+        settings
+    }
+
     fn warn(&mut self, drafts: &[Draft<'_>], topics: &[TopicPlan]) {
         type Concerns = fn(Storage, &Survey, &PartitionPlan) -> bool;
         let warnings: [(&str, Concerns); 4] = [
@@ -345,6 +397,14 @@ impl<'a> Planner<'a> {
             self.warnings
                 .extend((!shown.is_empty()).then(|| format!("{text}: {}{more}", shown.join(", "))));
         }
+        let mut schemas = topics.iter().filter(|topic| topic.name == SCHEMAS_TOPIC);
+        if schemas.any(|topic| topic.partitions.iter().any(|it| it.not_stored > 0)) {
+            self.warnings.push(
+                "the store lacks the newest schemas: register them again with their old IDs before \
+                 any other, or records will be decoded with the wrong schema"
+                    .to_owned(),
+            );
+        }
         if self.selection.alternatives > 0 && self.request.source.is_none() {
             self.warnings
                 .push("the store has other catalogs too: see --list and --source".to_owned());
@@ -370,20 +430,19 @@ fn groups(mut groups: Vec<GroupOffsets>, topics: &[TopicPlan]) -> Vec<GroupOffse
     groups
 }
 
-/// Removes from the `settings` to restore those broker configs, group configs and quotas that this
-/// cluster already sets.
-fn unset(mut settings: Settings, image: &ClusterImage) -> Settings {
-    let own = cluster_description::settings(image);
-    settings.brokers.retain(|name, _| !own.brokers.contains_key(name));
-    settings.groups.retain(|group, _| !own.groups.contains_key(group));
-    settings.quotas.retain(|quota| own.quotas.iter().all(|it| it.entity != quota.entity));
-    settings
-}
-
-async fn prefix_owner(parts: &CatalogParts) -> Result<Option<String>, Problem> {
-    let marker = parts.store().get(MARKER_KEY, None).await.map_err(store_problem)?;
-    let owner = marker.map(|bytes| {
-        ClusterMarker::parse(&bytes).map_or("(unknown)".to_owned(), |it| it.cluster_id)
-    });
-    Ok(owner.filter(|owner| *owner != parts.node_context.cluster_id.to_string()))
+/// The cluster ID of the prefix's owner, if that is another cluster.
+async fn prefix_owner(
+    parts: &CatalogParts,
+    is_own_catalog: bool,
+) -> Result<Option<String>, Problem> {
+    let marker = match read_marker(parts.store()).await? {
+        None => return Ok(None),
+        Some(Err(_)) => return Ok(Some("(unknown)".to_owned())),
+        Some(Ok(marker)) => marker,
+    };
+    let is_own = marker.cluster_id == parts.node_context.cluster_id.as_str()
+        && marker
+            .owner
+            .map_or(is_own_catalog, |it| Some(it.incarnation.into()) == parts.catalog_id());
+    Ok((!is_own).then_some(marker.cluster_id))
 }

@@ -4,7 +4,7 @@ use super::compacted_log_copier;
 use super::segment_listing::Listing;
 use keld_catalog::{
     Generation, PartitionKey, PartitionMark, Problem, Storage, generation_for, generations,
-    object_keys,
+    history_at, object_keys,
 };
 use keld_links::Origins;
 use keld_object_store::ObjectStore;
@@ -26,6 +26,10 @@ pub(super) struct SurveyRequest<'a> {
     /// Whether the restore ends at the offsets in the chosen mark (offset snapshot), instead of at
     /// the newest stored record.
     pub(super) ends_at_mark: bool,
+    /// Whether the partition holds the schemas, which are copied between marks too.
+    pub(super) has_schemas: bool,
+    /// The time of the mark that is being restored, in Unix milliseconds.
+    pub(super) mark_ms: i64,
 }
 
 /// A summary of one partition's records in the object store.
@@ -126,8 +130,13 @@ impl SurveyRequest<'_> {
     async fn copies(&self, store: &dyn ObjectStore) -> Result<Survey, Problem> {
         let copies = generations(compacted_log_copier::list(store, self.key).await?);
         // A copy follows its mark closely, so little is lost by ending at the mark.
-        let limit = if self.ends_at_mark { self.marked.stable } else { self.marked.end };
-        let copied = copies.iter().filter(|it| it.is_complete()).map(|it| it.offsets.end).max();
+        let limit = match (self.ends_at_mark, self.has_schemas) {
+            (true, _) => self.marked.stable,
+            (false, true) => i64::MAX,
+            (false, false) => self.marked.end,
+        };
+        let history = history_at(&copies, if self.ends_at_mark { self.mark_ms } else { i64::MAX });
+        let copied = history.iter().filter(|it| it.is_complete()).map(|it| it.offsets.end).max();
         let end = copied.unwrap_or(0).min(limit).max(self.marked.start);
         let resumed = copies.last().and_then(|it| it.resumes_at).unwrap_or(0);
         let expected_end = self.newest.stored.max(resumed).min(limit);
@@ -138,9 +147,15 @@ impl SurveyRequest<'_> {
                 expected_end - 1
             )
         });
+        let chosen = generation_for(&copies, end).filter(|_| end > self.marked.start);
+        let replaced = chosen.filter(|it| !history.contains(it)).map(|_| {
+            "the log was truncated after that time, and the store gives the records that it has had \
+             since"
+                .to_owned()
+        });
         Ok(Survey {
             offsets: self.marked.start..end,
-            losses: loss.into_iter().collect(),
+            losses: loss.into_iter().chain(replaced).collect(),
             copies,
             ..Survey::default()
         })

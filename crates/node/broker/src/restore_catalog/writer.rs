@@ -11,6 +11,7 @@ use super::object_io::{read_version, store_problem, versions, write_version};
 use super::{cluster_description, offset_reports};
 use crate::common::broker_client::BrokerClient;
 use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::tiering::shared_handles::BackupPart;
 use futures_util::future::join_all;
 use keld_catalog::{
     CatalogQuery, CatalogResponse, DeletedTopic, Id, Mark, MarkBuilder, Metadata, Problem, Round,
@@ -29,6 +30,8 @@ use std::time::Duration;
 /// The delay before the restore catalog is updated ahead of its regular interval: after a metadata
 /// change, or after a mark (offset snapshot) failed or was incomplete.
 const PROMPT_INTERVAL: Duration = Duration::from_secs(2);
+/// The longest time between attempts while the catalog cannot be written.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of times that the brokers are asked for their offsets for one mark (offset
 /// snapshot), while some leader or coordinator has not reported.
 const ROUNDS_MAX: u32 = 5;
@@ -88,6 +91,7 @@ impl Writer {
         loop {
             if !self.is_elected() {
                 *self.state.lock().await = State::default();
+                self.parts.remote.report_backup(BackupPart::Catalog, None);
                 match published.changed().await {
                     Ok(()) => continue,
                     Err(_) => return,
@@ -104,6 +108,11 @@ impl Writer {
                 }
                 _unchanged => {}
             }
+            // One failure can be a leader election.
+            let lasting = result.as_ref().err().filter(|_| is_failing).map(ToString::to_string);
+            self.parts.remote.report_backup(BackupPart::Catalog, lasting);
+
+            let interval = if result.is_err() { interval.min(RETRY_INTERVAL) } else { interval };
             let is_complete = result == Ok(true);
             let due =
                 clock.monotonic() + if was_complete && !is_complete { prompt } else { interval };

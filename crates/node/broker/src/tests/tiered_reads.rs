@@ -320,6 +320,45 @@ fn a_missing_or_damaged_object_is_reported_and_its_records_are_not_skipped() {
 }
 
 #[test]
+fn a_missing_object_is_found_without_a_consumer() {
+    let tiered = Tiered::filled(&[("remote.log.manager.task.interval.ms", "10000")]);
+    let mut objects = tiered.bucket.objects().into_iter();
+    let (key, bytes) = objects.find(|(key, _)| key.ends_with(".indexes")).unwrap();
+    tiered.bucket.remove(&key);
+    tiered.world.run_for(Duration::from_secs(601));
+    let (kind, message) = tiered.fault().unwrap();
+    assert!(kind == FaultKind::ObjectMissing && message.contains(&key), "{message}");
+
+    tiered.bucket.replace(&key, bytes);
+    tiered.world.run_for(Duration::from_secs(601));
+    assert_eq!(tiered.fault(), None);
+}
+
+#[test]
+fn uploads_resume_on_a_disk_that_filled_during_an_outage() {
+    use keld_env::Disk as _;
+    let tiered = Tiered::new(&[]);
+    let disk = tiered.world.process.disk();
+    // The reserve is a share of the volume.
+    disk.replace_file("/data/other".as_ref(), &vec![1; 8 << 20]).unwrap();
+    let space = disk.space("/data".as_ref()).unwrap();
+    let used = space.total_bytes - space.usable_bytes;
+    disk.set_capacity(used + used / 19 + (100 << 10));
+
+    tiered.set_outage(Some(Outage::Down));
+    let is_refused = |offset: &i64| {
+        let records = batch_of(Compression::None, time(*offset), None, &[&value(*offset)]);
+        let response = tiered.ask(produce("t", TopicId::ZERO, 0, records, -1), 9);
+        !response.responses[0].partition_responses[0].error_code.is_none()
+    };
+    let end = (0..200).find(is_refused).unwrap();
+    assert!(end > 0);
+    tiered.replica().roll().unwrap();
+    tiered.set_outage(None);
+    tiered.trim(end);
+}
+
+#[test]
 fn a_truncated_object_is_reported_as_damaged() {
     let tiered = Tiered::filled(&[]);
     let (key, bytes) =

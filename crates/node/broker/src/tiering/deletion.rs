@@ -4,12 +4,13 @@
 //! `DELETE_SEGMENT_FINISHED`. Only objects that this cluster's metadata names are ever deleted.
 
 use super::background_work_limits::ConcurrencyLimit;
-use super::object_store_access::PrefixOwner;
 use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use futures_util::future::try_join_all;
 use keld_object_store::{ObjectStore, StoreError};
-use keld_tiering::{MetadataRecord, ObjectKind, RemotePartition, RemoteSegment, SegmentState};
+use keld_tiering::{
+    MetadataRecord, ObjectKind, RemotePartition, RemoteSegment, SegmentState, StoreRole,
+};
 use std::sync::Arc;
 
 /// The maximum number of remote segments that one round of tiering work deletes.
@@ -39,6 +40,23 @@ impl Deleter {
         segment.state == SegmentState::DeleteStarted && age_ms.is_ok_and(|age| age >= timeout_ms)
     }
 
+    /// Like [`Self::delete`], but keeps the objects of fully uploaded segments for
+    /// `keld.remote.delete.delay.ms`. The record of their deletion carries the end of that time.
+    pub(super) async fn delete_later(
+        &self,
+        partition: &RemotePartition,
+        segments: Vec<RemoteSegment>,
+    ) -> Result<(), TaskError> {
+        let delay_ms = self.remote.option(|it| it.delete_delay_ms);
+        let (delayed, due): (Vec<_>, Vec<_>) = segments
+            .into_iter()
+            .partition(|segment| delay_ms > 0 && segment.state == SegmentState::CopyFinished);
+        let records =
+            self.updates(partition, delayed.iter(), SegmentState::DeleteStarted, delay_ms);
+        self.remote.metadata.write(&records).await?;
+        self.delete(partition, due).await
+    }
+
     /// Deletes the remote `segments` that were fully uploaded, and those whose deletion began at
     /// least a request timeout ago. Unfinished uploads are only marked for deletion, because their
     /// writes may still take effect.
@@ -49,21 +67,23 @@ impl Deleter {
     ) -> Result<(), TaskError> {
         let RemoteStorage { store, metadata, .. } = &*self.remote;
         let live = segments.iter().filter(|segment| segment.state < SegmentState::DeleteStarted);
-        metadata.write(&self.updates(partition, live, SegmentState::DeleteStarted)).await?;
+        metadata.write(&self.updates(partition, live, SegmentState::DeleteStarted, 0)).await?;
         segments.retain(|segment| segment.state != SegmentState::CopyStarted);
         if segments.is_empty() {
             return Ok(());
         }
         let _permit = self.concurrency.enter(self.remote.option(|it| it.deletions_max)).await;
         // The objects under another cluster's prefix are that cluster's to delete.
-        if store.owner().await? == PrefixOwner::ThisCluster {
+        let role = store.deletion_role().await?;
+        if role != StoreRole::Reader {
             // Of two partitions that release shared objects at once, at least one sees the other's
             // record.
             metadata.catch_up_all().await?;
             // Deleting a restored topic must not destroy what it was restored from.
             let (node_context, topic_id) = (&self.remote.node_context, partition.id.topic_id);
-            let keeps_borrowed = node_context.image().topic_by_id(topic_id).is_none()
+            let is_restorable = node_context.image().topic_by_id(topic_id).is_none()
                 && !node_context.config().topics.purged_ids.contains(&topic_id.to_string());
+            let keeps_borrowed = is_restorable || role != StoreRole::Owner;
             let unshared: Vec<_> = metadata.with_state(|state| {
                 let own = segments.iter().filter(|it| !(keeps_borrowed && it.is_borrowed()));
                 own.filter(|segment| !state.is_shared(partition.id, segment)).collect()
@@ -72,7 +92,7 @@ impl Deleter {
                 try_join_all(some.iter().map(|one| self.delete_objects(partition, one))).await?;
             }
         }
-        let finished = self.updates(partition, segments.iter(), SegmentState::DeleteFinished);
+        let finished = self.updates(partition, segments.iter(), SegmentState::DeleteFinished, 0);
         Ok(metadata.write(&finished).await?)
     }
 
@@ -96,9 +116,11 @@ impl Deleter {
         partition: &RemotePartition,
         segments: impl Iterator<Item = &'a RemoteSegment>,
         state: SegmentState,
+        delay_ms: i64,
     ) -> Vec<MetadataRecord> {
         let node_context = &self.remote.node_context;
-        let (broker, now_ms) = (node_context.config().node_id, node_context.env.clock.wall_ms());
-        segments.map(|one| MetadataRecord::update(partition, one, state, broker, now_ms)).collect()
+        let broker = node_context.config().node_id;
+        let time_ms = node_context.env.clock.wall_ms().saturating_add(delay_ms);
+        segments.map(|one| MetadataRecord::update(partition, one, state, broker, time_ms)).collect()
     }
 }

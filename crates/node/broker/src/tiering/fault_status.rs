@@ -20,6 +20,10 @@ pub(super) enum StoreWork {
     Delete,
     /// Fetching `__remote_log_metadata` from the broker with the given id.
     Metadata(BrokerId),
+    /// Writing the restore catalog.
+    Catalog,
+    /// Copying compacted partitions.
+    Copies,
 }
 
 /// The kinds of per-partition tiered storage work for which a fault can be reported, most important
@@ -28,6 +32,8 @@ pub(super) enum StoreWork {
 pub(super) enum PartitionWork {
     /// The check that every offset is on the local disk or in remote storage.
     Coverage,
+    /// A new leader's search for the end of the uploaded records.
+    Recovery,
     Read,
     Maintenance,
 }
@@ -95,6 +101,10 @@ impl Faults {
     /// `None` if it has no current fault.
     pub(super) fn last_occurrence_ms(&self, slot: FaultSlot) -> Option<i64> {
         self.slots().get(&slot).map(|entry| entry.last_ms)
+    }
+
+    pub(super) fn kind(&self, slot: FaultSlot) -> Option<FaultKind> {
+        self.slots().get(&slot).map(|entry| entry.fault.kind)
     }
 
     /// The most important current fault that affects the object store as a whole, not just one

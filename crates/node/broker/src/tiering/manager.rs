@@ -7,17 +7,16 @@
 use super::deletion::Deleter;
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata_follower::MetadataFollower;
-use super::object_store_access::PrefixOwner;
 use super::obsolete_segments::Sweeper;
-use super::planner_input::topic_config;
+use super::planner_input::{has_turned_tiering_off, topic_config};
 use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
-use super::shared_handles::RemoteStorage;
+use super::shared_handles::{RecoveryCause, RemoteStorage};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_env::Monotonic;
-use keld_metadata::{ClusterImage, LoadedDelta};
+use keld_metadata::{ClusterImage, ConfigResourceType, LeaderRecoveryState, LoadedDelta};
 use keld_quorum::QuorumHandle;
-use keld_replication::Partition;
-use keld_types::{Backoff, TopicIdPartition, TopicName};
+use keld_replication::{Partition, Role};
+use keld_types::{Backoff, Offset, TopicIdPartition, TopicName};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -92,14 +91,51 @@ impl TieringManager {
         self.sweeper.current_as_of.send_replace(Some(as_of));
     }
 
+    /// Keeps the replicas that a metadata update makes leaders from serving, if remote storage may
+    /// have records beyond their logs. Call it before they take their roles.
+    pub(crate) fn hold_doubtful_leaders(&self, loaded: &LoadedDelta) {
+        let local = self.remote.node_context.config().node_id;
+        for id in loaded.delta.changed_partitions.iter().copied() {
+            let elected = loaded.after.partition(id);
+            let elected = elected.filter(|it| it.leader == local && it.leader_epoch.get() > 0);
+            let Some(registration) = elected else { continue };
+            let Some(replica) = self.partitions.partition_by_id(id) else { continue };
+            // The records of a mirror come from its source again.
+            if !replica.is_tiered()
+                || replica.settings().mirror.is_some()
+                || matches!(replica.role(), Role::Leader(_))
+            {
+                continue;
+            }
+
+            let is_empty = replica.offsets().is_some_and(|it| it.log_end == Offset::ZERO);
+            if is_empty || registration.leader_recovery_state == LeaderRecoveryState::Recovering {
+                replica.await_remote_end();
+            }
+        }
+    }
+
     /// Starts the tiering tasks of the local replicas that a metadata update affects.
     pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta) {
         let LoadedDelta { before, after, delta } = loaded;
+        if !delta.deleted_topics.is_empty() {
+            self.sweeper.note_deleted(delta.deleted_topics.keys().copied());
+        }
+        if delta.changed_configs.iter().any(|it| it.resource_type == ConfigResourceType::Broker) {
+            self.remote.wakeup.notify_one();
+        }
         if !delta.deleted_topics.is_empty() || !delta.changed_configs.is_empty() {
             self.sweeper.wakeup.notify_one();
         }
         for id in delta.changed_partitions.iter().copied() {
             let Some(replica) = self.partitions.partition_by_id(id) else { continue };
+            if replica.awaits_remote_end() {
+                let cause = match after.partition(id).map(|it| it.leader_recovery_state) {
+                    Some(LeaderRecoveryState::Recovering) => RecoveryCause::UncleanElection,
+                    Some(LeaderRecoveryState::Recovered) | None => RecoveryCause::EmptyLog,
+                };
+                self.remote.request_recovery(id, cause);
+            }
             let has_new_replica =
                 before.partition(id).zip(after.partition(id)).is_some_and(|(old, new)| {
                     new.replicas.iter().any(|broker| !old.replicas.contains(broker))
@@ -112,6 +148,10 @@ impl TieringManager {
                 && !self.is_tiered(before, &topic.name)
                 && self.is_tiered(after, &topic.name);
             for replica in topic.partitions.values() {
+                if is_enabled_again {
+                    // Its task may have ended tiering after the new options were applied.
+                    replica.set_tiered(true);
+                }
                 let trim_after = is_enabled_again.then(|| self.deletions_end(replica)).flatten();
                 let hold = |schedule: &mut Schedule| {
                     schedule.trim_after = schedule.trim_after.max(trim_after);
@@ -143,6 +183,7 @@ impl TieringManager {
 
     async fn tick(self: &Arc<Self>) {
         loop {
+            self.resume_turning_off();
             let mut tiered = self.partitions.partitions();
             tiered.retain(|replica| replica.is_tiered());
             let mut ids: Vec<_> = tiered.iter().map(|replica| replica.id()).collect();
@@ -151,7 +192,27 @@ impl TieringManager {
             self.schedules().retain(|id, schedule| schedule.memory.is_none() || is_tiered(*id));
             self.remote.retain_faults(is_tiered);
             tiered.into_iter().for_each(|replica| self.schedule(replica, |_| {}));
-            self.sleep(self.interval()).await;
+            tokio::select! {
+                biased;
+                () = self.remote.wakeup.notified() => {}
+                () = self.sleep(self.interval()) => {}
+            }
+        }
+    }
+
+    /// Gives a task back to the replicas that ended tiering before a late upload finished.
+    fn resume_turning_off(&self) {
+        let stored: Vec<TopicIdPartition> = self.remote.metadata.with_state(|state| {
+            let stored = state.partitions().filter(|it| it.segments.finished().next().is_some());
+            stored.map(|entry| entry.partition.id).collect()
+        });
+        let node_context = &self.remote.node_context;
+        let image = node_context.image();
+        for replica in stored.into_iter().filter_map(|id| self.partitions.partition_by_id(id)) {
+            let topic = &replica.topic_partition().topic;
+            if !replica.is_tiered() && has_turned_tiering_off(node_context, &image, topic) {
+                replica.set_tiered(true);
+            }
         }
     }
 
@@ -236,7 +297,8 @@ impl TieringManager {
     async fn probe_store(&self) {
         let RemoteStorage { store, faults, node_context, .. } = &*self.remote;
         let mut backoff = self.backoff();
-        let mut is_confirmed = false;
+        // The ID of `__remote_log_metadata`, if any, when a test last succeeded.
+        let mut confirmed_with = None;
         loop {
             let quiet = self.remote.option(|it| it.retry_backoff_max * 2 + it.store.timeout);
             let quiet_ms = i64::try_from(quiet.as_millis()).unwrap_or(i64::MAX);
@@ -257,14 +319,19 @@ impl TieringManager {
             ];
             let untested: Vec<_> =
                 works.into_iter().filter(|(work, ms)| has_lasted(*work, *ms)).collect();
-            if !is_confirmed || !untested.is_empty() {
-                let owner = store.read_marker().await;
-                is_confirmed = owner == Ok(PrefixOwner::ThisCluster);
-                if owner.is_ok() {
+            let incarnation = self.remote.metadata.topic().map(|topic| topic.id);
+            if store.is_confirmed() {
+                confirmed_with = Some(incarnation);
+            }
+            if confirmed_with != Some(incarnation) || !untested.is_empty() {
+                let is_writable = store.probe().await;
+                confirmed_with = matches!(is_writable, Ok(true)).then_some(incarnation);
+                if is_writable.is_ok() {
                     let ended = untested.iter().filter(|(work, _)| *work != StoreWork::Marker);
                     ended.for_each(|(work, _)| faults.clear(FaultSlot::Store(*work)));
                 }
             }
+            let is_confirmed = confirmed_with.is_some();
             if is_confirmed {
                 backoff = self.backoff();
             }

@@ -9,8 +9,8 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
 use keld_metadata::TopicImage;
 use keld_tiering::{
-    METADATA_TOPIC, MetadataRecord, MetadataState, RemotePartition, RemoteSegment, SegmentIndex,
-    SegmentState, adoption_records, metadata_partition,
+    ClaimKind, METADATA_TOPIC, MetadataRecord, MetadataState, RemotePartition, RemoteSegment,
+    SegmentIndex, SegmentState, StoreClaim, adoption_records, metadata_partition,
 };
 use keld_types::{
     Backoff, ErrorCode, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName,
@@ -23,6 +23,9 @@ use tokio::sync::watch;
 /// The maximum number of records per batch written to `__remote_log_metadata`. It keeps batches far
 /// below 1 MB.
 const BATCH_RECORDS_MAX: usize = 500;
+
+/// The partition of `__remote_log_metadata` that orders the claims to an object store.
+const CLAIM_PARTITION: PartitionIndex = PartitionIndex::new(0);
 
 /// Connections per broker. A write that awaits its commit delays later requests on its connection.
 const CONNECTIONS: usize = 2;
@@ -86,12 +89,7 @@ impl RemoteMetadata {
         read: impl FnOnce(&SegmentIndex) -> T,
     ) -> Result<T, MetadataLoading> {
         let Some(topic) = self.topic() else {
-            // Until the image has this process's registration, it may just be old.
-            let image = self.node_context.image_now();
-            let own = image.broker(self.node_context.config().node_id);
-            let is_current =
-                own.is_some_and(|own| own.incarnation_id == self.node_context.incarnation_id);
-            return is_current.then(|| read(&SegmentIndex::default())).ok_or(MetadataLoading);
+            return self.is_absent().then(|| read(&SegmentIndex::default())).ok_or(MetadataLoading);
         };
         let replica = self.read();
         if replica.state.topic_id != topic.id || !replica.loaded.contains(&route(&topic, id)) {
@@ -101,6 +99,40 @@ impl RemoteMetadata {
             Some(entry) => read(&entry.segments),
             None => read(&SegmentIndex::default()),
         })
+    }
+
+    /// Whether the cluster is known to have no `__remote_log_metadata`.
+    pub(super) fn is_absent(&self) -> bool {
+        // Until the image has this process's registration, it may just be old.
+        let image = self.node_context.image_now();
+        let own = image.broker(self.node_context.config().node_id);
+        own.is_some_and(|own| own.incarnation_id == self.node_context.incarnation_id)
+            && image.topic(&self.topic_name).is_none()
+    }
+
+    /// The cluster's claim to an object store, as far as this broker has read the metadata topic
+    /// `topic_id`.
+    pub(super) fn claim(&self, topic_id: TopicId) -> Option<StoreClaim> {
+        self.with_state(|state| state.claim.filter(|_| state.topic_id == topic_id))
+    }
+
+    /// Like [`Self::claim`], after reading the committed records.
+    pub(super) async fn current_claim(
+        &self,
+        topic_id: TopicId,
+    ) -> Result<Option<StoreClaim>, MetadataError> {
+        self.read_to_end(topic_id, BTreeMap::from([(CLAIM_PARTITION, None)])).await?;
+        Ok(self.claim(topic_id))
+    }
+
+    pub(super) async fn write_claim(
+        &self,
+        claim: StoreClaim,
+        kind: ClaimKind,
+    ) -> Result<(), MetadataError> {
+        let now_ms = self.node_context.env.clock.wall_ms();
+        let record = claim.record(kind, self.node_context.config().node_id, now_ms);
+        self.append(self.ensure_topic().await?, CLAIM_PARTITION, &[record]).await
     }
 
     /// Calls `read` with the remote segment metadata that this broker has loaded so far. `read`
@@ -139,15 +171,23 @@ impl RemoteMetadata {
     pub(crate) async fn write(&self, records: &[MetadataRecord]) -> Result<(), MetadataError> {
         let Some(first) = records.first() else { return Ok(()) };
         let topic = self.existing_topic().await?;
-        let partition = route(&topic, first.partition().id);
+        self.append(topic.id, route(&topic, first.partition().id), records).await
+    }
+
+    async fn append(
+        &self,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        records: &[MetadataRecord],
+    ) -> Result<(), MetadataError> {
         for batch in records.chunks(BATCH_RECORDS_MAX) {
             let produce = || async {
-                let leader = self.leader_of(topic.id, partition)?;
+                let leader = self.leader_of(topic_id, partition)?;
                 let now_ms = self.node_context.env.clock.wall_ms();
                 self.client.produce(leader, partition, batch, now_ms).await
             };
             let end = self.retry("write to", produce).await?;
-            self.read_to_end(topic.id, BTreeMap::from([(partition, Some(end))])).await?;
+            self.read_to_end(topic_id, BTreeMap::from([(partition, Some(end))])).await?;
         }
         Ok(())
     }

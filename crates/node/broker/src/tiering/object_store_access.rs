@@ -1,22 +1,18 @@
 //! The broker's object store for tiered storage. It is opened on first use, and its requests are
-//! counted. It is writable only while the ownership marker, an object under the store's key prefix,
-//! names this cluster.
+//! counted. `store_ownership` decides whether the cluster may write to it.
 //!
 //! A store that cannot be opened or reached never stops the broker. It is reported as a fault.
 
 use super::fault_status::{FaultSlot, Faults, StoreWork, kind_of};
 use crate::common::node_context::NodeContext;
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use keld_config::{RemoteBackend, RemoteStoreOptions};
-use keld_diagnostics::FaultKind;
 use keld_env::Monotonic;
 use keld_object_store::{
     HedgedStore, MeteredStore, ObjectInfo, ObjectStore, RequestCounts, StoreError, Upload,
     open_remote,
 };
-use keld_tiering::{ClusterMarker, MARKER_KEY};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -26,10 +22,6 @@ use tokio::runtime::Handle;
 /// calling thread. Larger bodies are hashed on a blocking thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// How long writes to the object store rely on one read of its ownership marker. This bounds how
-/// long a cluster keeps writing after another cluster has taken over its key prefix.
-const MARKER_VALIDITY: Duration = Duration::from_secs(60);
-
 /// The minimum interval between attempts to open the store with fresh credentials.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -37,12 +29,8 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// timeout.
 const TIMEOUT_GRACE: Duration = Duration::from_secs(1);
 
-/// The cluster that owns the object store's key prefix, according to the ownership marker object.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum PrefixOwner {
-    ThisCluster,
-    Other { cluster_id: String },
-}
+/// The number of request timeouts that a whole listing may take. Each of its pages has one.
+const LISTING_TIMEOUTS: u32 = 100;
 
 #[derive(Debug)]
 struct Client {
@@ -57,13 +45,11 @@ struct State {
     client: Option<Client>,
     /// The request counts of earlier object store clients that have since been replaced.
     earlier_counts: RequestCounts,
-    /// When the object store's ownership marker was last seen to name this cluster.
-    owned_at: Option<Monotonic>,
 }
 
 /// The object store of tiered storage.
 #[derive(Debug)]
-pub(crate) struct RemoteStore {
+pub(super) struct StoreClient {
     node_context: Arc<NodeContext>,
     options: RemoteStoreOptions,
     faults: Arc<Faults>,
@@ -72,7 +58,7 @@ pub(crate) struct RemoteStore {
     state: Mutex<State>,
 }
 
-impl RemoteStore {
+impl StoreClient {
     pub(super) fn new(
         node_context: Arc<NodeContext>,
         options: RemoteStoreOptions,
@@ -91,65 +77,6 @@ impl RemoteStore {
         total_counts(&self.state())
     }
 
-    /// Succeeds if this cluster owns the object store's key prefix. If the prefix has no ownership
-    /// marker object yet, writes one to claim it.
-    pub(crate) async fn may_write(&self) -> Result<(), StoreError> {
-        match self.owner().await? {
-            PrefixOwner::ThisCluster => Ok(()),
-            PrefixOwner::Other { cluster_id } => Err(self.foreign_error(&cluster_id)),
-        }
-    }
-
-    /// Makes this cluster the owner of the object store's key prefix, by overwriting the ownership
-    /// marker.
-    pub(crate) async fn take_over(&self) -> Result<(), StoreError> {
-        let put = async { self.client().await?.put(MARKER_KEY, self.own_marker()).await };
-        self.track(StoreWork::Marker, MARKER_KEY, put).await?;
-        self.read_marker().await.map(drop)
-    }
-
-    /// Returns which cluster owns the object store's key prefix, according to the ownership marker
-    /// object. Sends no request if the marker recently named this cluster.
-    pub(super) async fn owner(&self) -> Result<PrefixOwner, StoreError> {
-        let now = self.node_context.env.clock.monotonic();
-        if self.state().owned_at.is_some_and(|at| now < at + MARKER_VALIDITY) {
-            return Ok(PrefixOwner::ThisCluster);
-        }
-        self.read_marker().await
-    }
-
-    /// Reads the marker object that says which cluster owns the object store's key prefix. Creates
-    /// it for this cluster if there is none.
-    pub(super) async fn read_marker(&self) -> Result<PrefixOwner, StoreError> {
-        let (slot, asked_at) = (FaultSlot::Store(StoreWork::Marker), self.now());
-        let read = || async {
-            let get = async { self.client().await?.get(MARKER_KEY, None).await };
-            self.track(StoreWork::Marker, MARKER_KEY, get).await
-        };
-        let mut content = read().await?;
-        if content.is_none() {
-            let put =
-                async { self.client().await?.put_if_absent(MARKER_KEY, self.own_marker()).await };
-            self.track(StoreWork::Marker, MARKER_KEY, put).await?;
-            content = read().await?;
-        }
-        let marker = ClusterMarker::parse(&content.unwrap_or_default()).map_err(|error| {
-            let reason = format!("{error}; if this lasts, delete the object");
-            let error = StoreError::Failed { location: self.location(MARKER_KEY), reason };
-            self.faults.report(slot, FaultKind::ObjectDamaged, error.to_string());
-            error
-        })?;
-        let is_ours = marker.cluster_id == self.node_context.cluster_id.as_str();
-        self.state().owned_at = is_ours.then_some(asked_at);
-        if is_ours {
-            self.faults.clear(slot);
-            return Ok(PrefixOwner::ThisCluster);
-        }
-        let message = self.foreign_error(&marker.cluster_id).to_string();
-        self.faults.report(slot, FaultKind::ForeignPrefix, message);
-        Ok(PrefixOwner::Other { cluster_id: marker.cluster_id })
-    }
-
     /// Runs an object store request with a deadline. A failure is reported as a tiered storage
     /// fault for this kind of `work`.
     pub(super) async fn track<T>(
@@ -158,7 +85,17 @@ impl RemoteStore {
         key: &str,
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
-        let deadline = self.now() + self.options.timeout + TIMEOUT_GRACE;
+        self.track_within(1, work, key, request).await
+    }
+
+    async fn track_within<T>(
+        &self,
+        timeouts: u32,
+        work: StoreWork,
+        key: &str,
+        request: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        let deadline = self.now() + self.options.timeout * timeouts + TIMEOUT_GRACE;
         let result = tokio::select! {
             biased;
             result = request => result,
@@ -225,7 +162,10 @@ impl RemoteStore {
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         let value = self.track(work, key, request).await?;
-        self.faults.clear(FaultSlot::Store(work));
+        // A readable marker can still name another cluster.
+        if work != StoreWork::Marker {
+            self.faults.clear(FaultSlot::Store(work));
+        }
         Ok(value)
     }
 
@@ -265,21 +205,6 @@ impl RemoteStore {
     fn now(&self) -> Monotonic {
         self.node_context.env.clock.monotonic()
     }
-
-    fn own_marker(&self) -> Bytes {
-        ClusterMarker { cluster_id: self.node_context.cluster_id.to_string() }.encode().into()
-    }
-
-    /// Builds the error for a write that is refused because another cluster, `owner`, owns the
-    /// object store's key prefix.
-    pub(super) fn foreign_error(&self, owner: &str) -> StoreError {
-        StoreError::Config(format!(
-            "{} belongs to cluster {}, so this cluster ({}) neither uploads nor deletes there",
-            self.options.location(),
-            owner.escape_debug(),
-            self.node_context.cluster_id
-        ))
-    }
 }
 
 fn total_counts(state: &State) -> RequestCounts {
@@ -296,55 +221,93 @@ fn total_counts(state: &State) -> RequestCounts {
     }
 }
 
-#[async_trait]
-impl ObjectStore for RemoteStore {
-    fn location(&self, key: &str) -> String {
-        format!("{}/{key}", self.options.location().trim_end_matches('/'))
+/// The operations of [`ObjectStore`]. A failure is reported as a fault of the given kind of work.
+impl StoreClient {
+    pub(super) fn location(&self, key: &str) -> String {
+        format!("{}/{key}", self.root().trim_end_matches('/'))
     }
 
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.may_write().await?;
+    pub(super) fn root(&self) -> String {
+        self.options.location()
+    }
+
+    pub(super) async fn put(
+        &self,
+        work: StoreWork,
+        key: &str,
+        bytes: Bytes,
+    ) -> Result<(), StoreError> {
         let request = async {
             let (client, own_key, size) = (self.client().await?, key.to_owned(), bytes.len());
             self.send(key, size, async move { client.put(&own_key, bytes).await }).await
         };
-        self.run(StoreWork::Write, key, request).await
+        self.run(work, key, request).await
     }
 
-    async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError> {
-        self.may_write().await?;
-        let request = async { self.client().await?.put_if_absent(key, bytes).await };
-        self.run(StoreWork::Write, key, request).await
+    /// Without conditional writes, the object is replaced. The caller reads it again in any case.
+    pub(super) async fn put_if_absent(
+        &self,
+        work: StoreWork,
+        key: &str,
+        bytes: Bytes,
+    ) -> Result<bool, StoreError> {
+        let request = async {
+            let client = self.client().await?;
+            match client.put_if_absent(key, bytes.clone()).await {
+                Err(error) if error.is_unsupported() => {
+                    client.put(key, bytes).await?;
+                    tracing::warn!(
+                        %error,
+                        "the store has no conditional writes, so two new clusters that start at \
+                         once can both upload to its prefix for a minute"
+                    );
+                    Ok(true)
+                }
+                result => result,
+            }
+        };
+        self.run(work, key, request).await
     }
 
-    async fn start_upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
-        self.may_write().await?;
+    pub(super) async fn start_upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
         // A full store still starts uploads, so a success ends no fault.
         let request = async { self.client().await?.start_upload(key).await };
         self.track(StoreWork::Write, key, request).await
     }
 
-    async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
-        self.run(StoreWork::Read, key, async { self.client().await?.get(key, range).await }).await
+    pub(super) async fn get(
+        &self,
+        work: StoreWork,
+        key: &str,
+        range: Option<Range<u64>>,
+    ) -> Result<Option<Bytes>, StoreError> {
+        self.run(work, key, async { self.client().await?.get(key, range).await }).await
     }
 
-    async fn list(&self, directory: &str, prefix: &str) -> Result<Vec<ObjectInfo>, StoreError> {
+    pub(super) async fn list(
+        &self,
+        directory: &str,
+        prefix: &str,
+    ) -> Result<Vec<ObjectInfo>, StoreError> {
         let request = async { self.client().await?.list(directory, prefix).await };
-        self.run(StoreWork::Read, directory, request).await
+        self.track_within(LISTING_TIMEOUTS, StoreWork::Read, directory, request)
+            .await
+            .inspect(|_| self.faults.clear(FaultSlot::Store(StoreWork::Read)))
     }
 
-    async fn list_directories(&self, directory: &str) -> Result<Vec<String>, StoreError> {
+    pub(super) async fn list_directories(
+        &self,
+        directory: &str,
+    ) -> Result<Vec<String>, StoreError> {
         let request = async { self.client().await?.list_directories(directory).await };
         self.run(StoreWork::Read, directory, request).await
     }
 
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.may_write().await?;
+    pub(super) async fn delete(&self, key: &str) -> Result<(), StoreError> {
         self.run(StoreWork::Delete, key, async { self.client().await?.delete(key).await }).await
     }
 
-    async fn abort_uploads(&self, key: &str) -> Result<(), StoreError> {
-        self.may_write().await?;
+    pub(super) async fn abort_uploads(&self, key: &str) -> Result<(), StoreError> {
         let request = async { self.client().await?.abort_uploads(key).await };
         self.track(StoreWork::Delete, key, request).await
     }

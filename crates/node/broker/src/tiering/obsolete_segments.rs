@@ -1,5 +1,5 @@
-//! Deletes the remote segments of deleted topics, after their grace period, and of topics that have
-//! turned tiering off (invariant T8 in `docs/design/tiered-storage.md`).
+//! Deletes the remote segments of deleted topics, after their grace period, and the unfinished ones
+//! of topics that have turned tiering off (invariant T8 in `docs/design/tiered-storage.md`).
 //!
 //! A topic that is missing from an outdated metadata image may be new instead of deleted. The
 //! sweeper therefore first waits until its image includes every change that was committed when it
@@ -7,20 +7,21 @@
 
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
 use super::metadata::route;
-use super::planner_input::topic_config;
+use super::planner_input::has_turned_tiering_off;
 use super::segment_adoption::Heirs;
 use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
-use keld_metadata::{ClusterImage, ConfigResource};
+use keld_metadata::ClusterImage;
 use keld_quorum::{ActiveController, QuorumHandle};
 use keld_tiering::{
-    MetadataRecord, PartitionDeleteState, RemotePartition, RemoteSegment, SegmentState,
+    MetadataRecord, PartitionDeleteState, PartitionEntry, RemotePartition, RemoteSegment,
+    SegmentState,
 };
-use keld_types::TopicIdPartition;
+use keld_types::{TopicId, TopicIdPartition};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -48,14 +49,18 @@ pub(super) struct Sweeper {
     pub(super) current_as_of: watch::Sender<Option<Monotonic>>,
     /// Notified when a topic is deleted or its options change.
     pub(super) wakeup: Notify,
+    /// The ends of the running grace periods, from the option's value at each topic's deletion. The
+    /// option can change before the deletion is recorded.
+    grace_ends_ms: Mutex<BTreeMap<TopicId, i64>>,
 }
 
 /// The next step for a partition that is deleted or no longer tiered.
 #[derive(Debug)]
 enum SweepStep {
-    /// Record the start of the partition's grace period. Its remote segments are deleted when that
-    /// period ends.
-    Mark,
+    /// Record the end of the partition's grace period, at which its remote segments are deleted.
+    Mark {
+        expires_ms: i64,
+    },
     Delete(Vec<RemoteSegment>),
     /// Remove the partition from the remote segment metadata, because it has no segments left.
     Forget,
@@ -68,7 +73,21 @@ impl Sweeper {
         quorum: QuorumHandle,
     ) -> Self {
         let (current_as_of, wakeup) = (watch::Sender::new(None), Notify::new());
-        Self { remote, deleter, quorum, current_as_of, wakeup }
+        Self { remote, deleter, quorum, current_as_of, wakeup, grace_ends_ms: Mutex::default() }
+    }
+
+    /// Fixes the grace period of topics that were just deleted.
+    pub(super) fn note_deleted(&self, topics: impl Iterator<Item = TopicId>) {
+        let node_context = &self.remote.node_context;
+        let now_ms = node_context.env.clock.wall_ms();
+        let end_ms = now_ms.saturating_add(node_context.config().topics.delete_grace_ms);
+        let mut ends = self.grace_ends_ms();
+        ends.extend(topics.map(|id| (id, end_ms)));
+        ends.retain(|_, end_ms| *end_ms > now_ms);
+    }
+
+    fn grace_ends_ms(&self) -> MutexGuard<'_, BTreeMap<TopicId, i64>> {
+        self.grace_ends_ms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Deletes the remote segments that topics no longer need, once per
@@ -137,12 +156,13 @@ impl Sweeper {
                 Some(SweepStep::Delete(segments)) => {
                     self.deleter.delete(partition, segments).await?
                 }
-                Some(SweepStep::Mark) => {
+                Some(SweepStep::Mark { expires_ms }) => {
                     let mark = MetadataRecord::PartitionDelete {
                         partition: partition.clone(),
                         broker: node_context.config().node_id,
                         event_timestamp_ms: node_context.env.clock.wall_ms(),
                         state: PartitionDeleteState::Marked,
+                        expires_ms: Some(expires_ms),
                     };
                     metadata.write(&[mark]).await?;
                 }
@@ -153,43 +173,54 @@ impl Sweeper {
     fn next_step(&self, image: &ClusterImage, partition: &RemotePartition) -> Option<SweepStep> {
         let node_context = &self.remote.node_context;
         let is_deleted = image.topic_by_id(partition.id.topic_id).is_none();
-        if !is_deleted && !self.has_turned_tiering_off(image, partition) {
+        if !is_deleted && !has_turned_tiering_off(node_context, image, &partition.topic) {
             return None;
         }
-        let (config, now_ms) = (node_context.config(), node_context.env.clock.wall_ms());
-        let is_purged = || config.topics.purged_ids.contains(&partition.id.topic_id.to_string());
-        let grace_ms = if !is_deleted || is_purged() { 0 } else { config.topics.delete_grace_ms };
+
+        let topic_id = partition.id.topic_id;
+        let now_ms = node_context.env.clock.wall_ms();
+        let is_purged = node_context.config().topics.purged_ids.contains(&topic_id.to_string());
+        let noted_ms = self.grace_ends_ms().get(&topic_id).copied();
         let heirs = is_deleted.then(|| Heirs::of(image, partition.id));
         self.remote.metadata.with_state(|state| {
             let entry = state.get(partition.id)?;
-            let may_be_purged =
-                is_deleted && !is_purged() && entry.segments.iter().any(RemoteSegment::is_borrowed);
-            let grace_ms = if may_be_purged { grace_ms.max(PURGE_DELAY_MS) } else { grace_ms };
-            match entry.deleted_at_ms {
-                _ if entry.segments.is_empty() => return is_deleted.then_some(SweepStep::Forget),
-                None if grace_ms > 0 => return Some(SweepStep::Mark),
-                Some(at_ms) if grace_ms > 0 && now_ms < at_ms.saturating_add(grace_ms) => {
-                    return None;
-                }
-                _ => {}
+            if entry.segments.is_empty() {
+                return is_deleted.then_some(SweepStep::Forget);
             }
-            let due = entry.segments.iter().filter(|segment| match segment.state {
-                SegmentState::CopyStarted | SegmentState::CopyFinished => {
-                    heirs.as_ref().is_none_or(|heirs| !heirs.may_adopt(state, segment))
+            if is_deleted && !is_purged {
+                let expires_ms =
+                    entry.expires_ms.unwrap_or_else(|| self.grace_end_ms(entry, noted_ms, now_ms));
+                if now_ms < expires_ms {
+                    return entry.expires_ms.is_none().then_some(SweepStep::Mark { expires_ms });
                 }
-                _ => self.deleter.is_settled(segment),
+            }
+
+            let due = entry.segments.iter().filter(|segment| match (segment.state, &heirs) {
+                (SegmentState::CopyStarted, None) => true,
+                // The leader's task knows whether a replica still needs it.
+                (SegmentState::CopyFinished, None) => false,
+                (SegmentState::CopyStarted | SegmentState::CopyFinished, Some(heirs)) => {
+                    !heirs.may_adopt(state, segment)
+                }
+                _ => {
+                    let is_delayed = segment.event_timestamp_ms > now_ms;
+                    (is_purged && is_delayed) || self.deleter.is_settled(segment)
+                }
             });
             let due: Vec<_> = due.take(ROUND_SEGMENTS_MAX).cloned().collect();
             (!due.is_empty()).then_some(SweepStep::Delete(due))
         })
     }
 
-    fn has_turned_tiering_off(&self, image: &ClusterImage, partition: &RemotePartition) -> bool {
-        // Most topics lack the option, and need not be resolved.
-        let options = image.config(&ConfigResource::topic(partition.topic.as_str()));
-        options.is_some_and(|options| options.contains_key("remote.log.delete.on.disable")) && {
-            let tiering = topic_config(&self.remote.node_context, image, &partition.topic).tiering;
-            !tiering.enabled && tiering.delete_on_disable
+    /// The end of the grace period of a deleted partition for which none is recorded.
+    fn grace_end_ms(&self, entry: &PartitionEntry, noted_ms: Option<i64>, now_ms: i64) -> i64 {
+        let grace_ms = self.remote.node_context.config().topics.delete_grace_ms;
+        let deleted_ms = entry.deleted_at_ms.unwrap_or(now_ms);
+        let noted_ms = noted_ms.filter(|_| entry.deleted_at_ms.is_none());
+        let end_ms = noted_ms.unwrap_or(deleted_ms.saturating_add(grace_ms));
+        match entry.segments.iter().any(RemoteSegment::is_borrowed) {
+            true => end_ms.max(deleted_ms.saturating_add(PURGE_DELAY_MS)),
+            false => end_ms,
         }
     }
 

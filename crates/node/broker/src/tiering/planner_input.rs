@@ -16,21 +16,24 @@ pub(super) struct ReplicaView {
     id: TopicIdPartition,
     pub(super) state: TierState,
     segments: Vec<LocalSegment>,
-    policy: Policy,
+    pub(super) policy: Policy,
     now_ms: i64,
 }
 
 impl ReplicaView {
     pub(super) fn new(id: TopicIdPartition, state: TierState, policy: Policy, now_ms: i64) -> Self {
-        let segments = state.segments.iter().map(|segment| LocalSegment {
-            base_offset: segment.base_offset,
-            end_offset: segment.next_offset,
-            size_bytes: segment.size,
-            max_timestamp_ms: match segment.max_timestamp {
-                ..0 => segment.created_ms,
-                timestamp => timestamp,
-            },
-        });
+        let sealed_ms = state.segments.iter().skip(1).map(|next| next.created_ms).chain([now_ms]);
+        let segments =
+            state.segments.iter().zip(sealed_ms).map(|(segment, written_ms)| LocalSegment {
+                written_ms,
+                base_offset: segment.base_offset,
+                end_offset: segment.next_offset,
+                size_bytes: segment.size,
+                max_timestamp_ms: match segment.max_timestamp {
+                    ..0 => segment.created_ms,
+                    timestamp => timestamp,
+                },
+            });
         Self { id, segments: segments.collect(), state, policy, now_ms }
     }
 
@@ -55,7 +58,7 @@ impl ReplicaView {
 }
 
 /// A topic's effective configuration in `image`.
-pub(super) fn topic_config(
+pub(crate) fn topic_config(
     node_context: &NodeContext,
     image: &ClusterImage,
     topic: &TopicName,
@@ -64,6 +67,20 @@ pub(super) fn topic_config(
     match image.config(&ConfigResource::topic(topic.as_str())) {
         Some(overrides) => TopicConfig::resolve(&node, overrides),
         None => node.topic_defaults.clone(),
+    }
+}
+
+/// Whether `topic` has tiering off, and allows the deletion of its remote segments.
+pub(super) fn has_turned_tiering_off(
+    node_context: &NodeContext,
+    image: &ClusterImage,
+    topic: &TopicName,
+) -> bool {
+    // Most topics lack the option, and need not be resolved.
+    let options = image.config(&ConfigResource::topic(topic.as_str()));
+    options.is_some_and(|options| options.contains_key("remote.log.delete.on.disable")) && {
+        let tiering = topic_config(node_context, image, topic).tiering;
+        !tiering.enabled && tiering.delete_on_disable
     }
 }
 

@@ -1,21 +1,26 @@
 //! One round of tiering work on one replica: roll, trim and, on the leader, retention, deletion and
 //! one upload. The planner decides each step from a fresh view of the log and the remote segments.
 
+mod turning_off;
+
 use super::background_work_limits::ConcurrencyLimit;
 use super::deletion::{Deleter, ROUND_SEGMENTS_MAX};
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata::MetadataLoading;
 use super::planner_input::{ReplicaView, policy_of, topic_config};
 use super::segment_adoption::is_adopting;
-use super::shared_handles::RemoteStorage;
+use super::shared_handles::{RecoveryCause, RemoteStorage};
 use super::task_error::TaskError;
 use super::upload::Uploader;
+use crate::common::broker_client::BrokerClient;
 use keld_diagnostics::FaultKind;
 use keld_env::Monotonic;
 use keld_replication::{Partition, PartitionError};
 use keld_tiering::{ObjectKind, Planner, RemotePartition, SegmentState};
 use keld_types::{InjectedBug, LeaderEpoch, Offset};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 /// The maximum number of replicas whose tiering tasks use blocking threads at once, so that
 /// thousands of partitions do not crowd out other disk work.
@@ -24,6 +29,10 @@ const BLOCKING_CALLS_MAX: u64 = 4;
 /// How long an undeleted partition may wait to take over the deleted topic's remote segments before
 /// a tiered storage fault is reported, in milliseconds.
 const ADOPTION_TOLERANCE_MS: i64 = 60_000;
+
+/// The minimum time between two searches of the store for one partition's unknown segments. A
+/// search reads every manifest.
+const REBUILD_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The state that a replica's tiering task keeps between rounds of work.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,6 +49,9 @@ pub(super) struct TaskMemory {
     active_since: Option<(Offset, i64)>,
     adopting_since_ms: Option<i64>,
     has_upload_failed: bool,
+    /// The offset below which this process has applied the local retention.
+    trimmed_to: Option<Offset>,
+    rebuilt_at: Option<Monotonic>,
 }
 
 /// The result of a round of tiering work that did not fail.
@@ -62,6 +74,7 @@ pub(super) struct ReplicaTasks {
     uploader: Uploader,
     deleter: Arc<Deleter>,
     blocking: ConcurrencyLimit,
+    brokers: BrokerClient,
     /// While the store rejects writes, no failed upload is retried before this time.
     next_probe: Mutex<Option<Monotonic>>,
 }
@@ -72,12 +85,14 @@ struct Round<'a> {
     replica: &'a Arc<Partition>,
     partition: RemotePartition,
     view: ReplicaView,
+    is_enabled: bool,
 }
 
 impl ReplicaTasks {
     pub(super) fn new(remote: Arc<RemoteStorage>, deleter: Arc<Deleter>) -> Self {
         Self {
             uploader: Uploader::new(Arc::clone(&remote)),
+            brokers: BrokerClient::new(Arc::clone(&remote.node_context), "tiering", 1),
             remote,
             deleter,
             blocking: ConcurrencyLimit::default(),
@@ -99,16 +114,21 @@ impl ReplicaTasks {
         drop(image);
         let now_ms = self.remote.node_context.env.clock.wall_ms();
         memory.adopting_since_ms = is_adopting.then(|| memory.adopting_since_ms.unwrap_or(now_ms));
-        if let Some(since_ms) = memory.adopting_since_ms {
-            if now_ms - since_ms > ADOPTION_TOLERANCE_MS {
-                self.check_coverage(&round).await?;
+        let is_overdue =
+            memory.adopting_since_ms.map(|since| now_ms - since > ADOPTION_TOLERANCE_MS);
+        if !round.is_enabled && is_overdue != Some(false) {
+            return self.turn_off(round, memory).await;
+        }
+        if let Some(is_overdue) = is_overdue {
+            if is_overdue {
+                self.check_coverage(&round, memory).await?;
             }
             return Ok(RoundOutcome::Idle);
         }
         // One failing step must not stop the others: deletions free a full store, and uploads a
         // full disk.
         let mut results = vec![self.trim(&round, memory).await, self.roll(&round, memory).await];
-        results.push(self.check_coverage(&round).await.map(|()| RoundOutcome::Idle));
+        results.push(self.check_coverage(&round, memory).await.map(|()| RoundOutcome::Idle));
         if let Some(epoch) = round.view.state.leader_epoch {
             let expired = self.expire(&round, epoch).await;
             // The view has the old log start, so the next round does the rest.
@@ -139,10 +159,16 @@ impl ReplicaTasks {
         let (image, id) = (node_context.image(), replica.id());
         let Some(topic) = image.topic_by_id(id.topic_id) else { return Ok(None) };
         let config = topic_config(node_context, &image, &topic.name);
-        let view =
-            ReplicaView::new(id, state, policy_of(&config), node_context.env.clock.wall_ms());
+        let mut policy = policy_of(&config);
+        if self.remote.flushes.load(Ordering::Relaxed) > 0 {
+            policy.copy_lag_ms = Some(0);
+        }
+
+        let view = ReplicaView::new(id, state, policy, node_context.env.clock.wall_ms());
         let partition = RemotePartition { topic: topic.name.clone(), id };
-        Ok(config.tiering.enabled.then_some(Round { replica, partition, view }))
+        let is_enabled = config.tiering.enabled;
+        let round = Round { replica, partition, view, is_enabled };
+        Ok((is_enabled || config.tiering.delete_on_disable).then_some(round))
     }
 
     async fn roll(
@@ -172,13 +198,15 @@ impl ReplicaTasks {
     async fn trim(
         &self,
         round: &Round<'_>,
-        memory: &TaskMemory,
+        memory: &mut TaskMemory,
     ) -> Result<RoundOutcome, TaskError> {
         let now = self.remote.node_context.env.clock.monotonic();
         if memory.trim_after.is_none_or(|after| now >= after)
+            && !self.remote.store.is_wrong_store()
             && let Ok(Some(below)) = self.plan(round, |planner| planner.trim_below())
         {
             self.block(round.replica, move |replica| replica.trim_local(below)).await?;
+            memory.trimmed_to = Some(below);
         }
         Ok(RoundOutcome::Idle)
     }
@@ -216,7 +244,7 @@ impl ReplicaTasks {
         let Some(due) = due.ok().filter(|due| !due.is_empty()) else {
             return Ok(RoundOutcome::Idle);
         };
-        self.deleter.delete(&round.partition, due).await?;
+        self.deleter.delete_later(&round.partition, due).await?;
         Ok(RoundOutcome::Progress)
     }
 
@@ -260,7 +288,11 @@ impl ReplicaTasks {
 
     /// Reports offsets that are neither on the local disk nor in remote storage (invariant T1 in
     /// `docs/design/tiered-storage.md`). Also clears a read fault whose segment no longer exists.
-    async fn check_coverage(&self, round: &Round<'_>) -> Result<(), TaskError> {
+    async fn check_coverage(
+        &self,
+        round: &Round<'_>,
+        memory: &mut TaskMemory,
+    ) -> Result<(), TaskError> {
         let (remote, Round { partition, view, .. }) = (&self.remote, round);
         if let Some(key) = remote.unreadable_key(partition.id) {
             let is_needed = self.plan(round, |planner| {
@@ -278,12 +310,19 @@ impl ReplicaTasks {
         if view.state.leader_epoch.is_some() && missing().is_some() {
             remote.metadata.catch_up(partition.id).await?;
             if let Some(offset) = missing() {
+                // The store may have segments whose metadata is lost.
+                let now = remote.node_context.env.clock.monotonic();
+                if memory.rebuilt_at.is_none_or(|at| now > at + REBUILD_INTERVAL) {
+                    memory.rebuilt_at = Some(now);
+                    remote.request_recovery(partition.id, RecoveryCause::MissingMetadata);
+                }
                 let name = round.replica.topic_partition();
                 let message = format!("{name}: no local or remote segment has offset {offset}");
                 remote.faults.report(slot, FaultKind::ObjectMissing, message);
                 return Ok(());
             }
         }
+        memory.rebuilt_at = None;
         remote.faults.clear(slot);
         Ok(())
     }

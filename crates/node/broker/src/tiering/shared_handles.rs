@@ -1,9 +1,10 @@
 //! The handles that every part of tiered storage shares: the store, the segment metadata and the
 //! current faults.
 
-use super::fault_status::{FaultSlot, Faults, PartitionWork};
+use super::fault_status::{FaultSlot, Faults, PartitionWork, StoreWork};
 use super::metadata::RemoteMetadata;
-use super::object_store_access::RemoteStore;
+use super::object_store_access::StoreClient;
+use super::store_ownership::RemoteStore;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
 use keld_config::TieringOptions;
@@ -11,7 +12,26 @@ use keld_diagnostics::FaultKind;
 use keld_object_store::ObjectStore;
 use keld_types::TopicIdPartition;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+
+/// The part of a backup that a fault concerns.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BackupPart {
+    Catalog,
+    CompactedTopics,
+}
+
+/// Why a leader must compare its log with remote storage.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum RecoveryCause {
+    /// The new leader's log is empty, perhaps only because the partition is.
+    EmptyLog,
+    UncleanElection,
+    /// No known segment has some of the offsets below the local log.
+    MissingMetadata,
+}
 
 /// Remote storage, on a broker that has tiered storage turned on.
 #[derive(Debug)]
@@ -24,6 +44,13 @@ pub(crate) struct RemoteStorage {
     initial_options: TieringOptions,
     /// For each partition with a remote read fault, the key of the object that could not be read.
     unreadable: Mutex<BTreeMap<TopicIdPartition, String>>,
+    /// Makes the tasks of all replicas run now.
+    pub(super) wakeup: Notify,
+    /// The number of flushes in progress. Uploads then ignore the copy lag.
+    pub(super) flushes: AtomicUsize,
+    /// The partitions that wait for a recovery task.
+    recoveries: Mutex<BTreeMap<TopicIdPartition, RecoveryCause>>,
+    recovery_wanted: Notify,
 }
 
 impl RemoteStorage {
@@ -36,21 +63,59 @@ impl RemoteStorage {
         let options = node_context.config().tiering.clone()?;
         let context = || Arc::clone(node_context);
         let faults = Arc::new(Faults::new(context()));
-        let store =
-            RemoteStore::new(context(), options.store.clone(), Arc::clone(&faults), injected);
+        let metadata = Arc::new(RemoteMetadata::new(context(), Arc::clone(topics)));
+        let client =
+            StoreClient::new(context(), options.store.clone(), Arc::clone(&faults), injected);
+        let store = RemoteStore::new(client, context(), Arc::clone(&metadata), Arc::clone(&faults));
         Some(Arc::new(Self {
             store: Arc::new(store),
-            metadata: Arc::new(RemoteMetadata::new(context(), Arc::clone(topics))),
+            metadata,
             node_context: context(),
             faults,
             initial_options: options,
             unreadable: Mutex::default(),
+            wakeup: Notify::new(),
+            flushes: AtomicUsize::new(0),
+            recoveries: Mutex::default(),
+            recovery_wanted: Notify::new(),
         }))
     }
 
     /// Calls `read` with the current tiered storage options, some of which can change at run time.
     pub(super) fn option<T>(&self, read: impl FnOnce(&TieringOptions) -> T) -> T {
         read(self.node_context.config().tiering.as_ref().unwrap_or(&self.initial_options))
+    }
+
+    /// Reports why `part` is not up to date in the store, or with `None` that it is.
+    pub(crate) fn report_backup(&self, part: BackupPart, problem: Option<String>) {
+        let slot = FaultSlot::Store(match part {
+            BackupPart::Catalog => StoreWork::Catalog,
+            BackupPart::CompactedTopics => StoreWork::Copies,
+        });
+        match problem {
+            Some(message) => self.faults.report(slot, FaultKind::CatalogOutdated, message),
+            None => self.faults.clear(slot),
+        }
+    }
+
+    pub(super) fn request_recovery(&self, id: TopicIdPartition, cause: RecoveryCause) {
+        self.recoveries.lock().unwrap_or_else(PoisonError::into_inner).insert(id, cause);
+        self.recovery_wanted.notify_one();
+    }
+
+    /// Waits for partitions that need a recovery task, and takes them.
+    pub(crate) async fn next_recoveries(&self) -> BTreeMap<TopicIdPartition, RecoveryCause> {
+        self.recovery_wanted.notified().await;
+        std::mem::take(&mut *self.recoveries.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Reports why a new leader cannot serve yet, or with `None` that it no longer waits.
+    pub(crate) fn report_recovery(&self, id: TopicIdPartition, problem: Option<String>) {
+        let slot = FaultSlot::Partition(id, PartitionWork::Recovery);
+        match problem {
+            Some(message) => self.faults.report(slot, FaultKind::LeaderWaiting, message),
+            None => self.faults.clear(slot),
+        }
     }
 
     /// Reports that the object `key` of a partition is missing, damaged or encrypted.

@@ -1,6 +1,6 @@
 //! Builds the broker's tiered storage status, for diagnostics queries and metrics.
 
-use super::planner_input::ReplicaView;
+use super::planner_input::{ReplicaView, topic_config};
 use super::reader::RemoteReader;
 use super::shared_handles::RemoteStorage;
 use crate::common::node_context::NodeContext;
@@ -34,7 +34,7 @@ impl StatusSource {
     }
 
     fn store(&self, remote: &RemoteStorage) -> StoreStatus {
-        let counts = remote.store.counts();
+        let counts = remote.store.client.counts();
         let cache = self.reader.as_ref().map(|reader| reader.stats()).unwrap_or_default();
         StoreStatus {
             location: remote.option(|it| it.store.location()),
@@ -58,6 +58,7 @@ impl StatusSource {
     fn partition(&self, replica: &Partition) -> Option<PartitionTiering> {
         let (state, name, id) =
             (replica.tier_state().ok()??, replica.topic_partition(), replica.id());
+        let config = topic_config(&self.node_context, &self.node_context.image(), &name.topic);
         let mut status = PartitionTiering {
             topic: name.topic.to_string(),
             partition: name.partition.get(),
@@ -67,6 +68,7 @@ impl StatusSource {
             local_bytes: state.segments.iter().map(|segment| segment.size).sum(),
             remote: None,
             fault: None,
+            is_turning_off: !config.tiering.enabled,
         };
         let Some(remote) = &self.remote else {
             return Some(PartitionTiering { fault: Some(self.no_store(replica)), ..status });

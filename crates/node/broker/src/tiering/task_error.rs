@@ -17,6 +17,8 @@ pub(super) enum TaskError {
     Store(#[from] StoreError),
     #[error("{0}")]
     ForeignPrefix(StoreError),
+    #[error("{0}")]
+    WrongStore(StoreError),
     #[error(transparent)]
     Partition(#[from] PartitionError),
     #[error("cannot read the local file: {0}")]
@@ -27,6 +29,14 @@ pub(super) enum TaskError {
 }
 
 impl TaskError {
+    /// This error as the reason why a request to `location` was not sent.
+    pub(super) fn into_store_error(self, location: String) -> StoreError {
+        match self {
+            Self::Store(error) | Self::ForeignPrefix(error) | Self::WrongStore(error) => error,
+            other => StoreError::Failed { location, reason: other.to_string() },
+        }
+    }
+
     /// The kind of tiered storage fault to report for this error. `None` if the task was only
     /// interrupted.
     pub(super) fn kind(&self) -> Option<FaultKind> {
@@ -35,8 +45,11 @@ impl TaskError {
             Self::Metadata(_) => FaultKind::MetadataUnavailable,
             Self::Store(error) => kind_of(error),
             Self::ForeignPrefix(_) => FaultKind::ForeignPrefix,
+            Self::WrongStore(_) => FaultKind::WrongStore,
             Self::Upload { source, .. } => match source.kind()? {
-                kind @ (FaultKind::MetadataUnavailable | FaultKind::ForeignPrefix) => kind,
+                kind @ (FaultKind::MetadataUnavailable
+                | FaultKind::ForeignPrefix
+                | FaultKind::WrongStore) => kind,
                 _ => FaultKind::UploadUnfinished,
             },
             Self::Partition(_) | Self::Read(_) => FaultKind::UploadUnfinished,

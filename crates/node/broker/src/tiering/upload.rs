@@ -6,7 +6,6 @@
 
 use super::background_work_limits::{ConcurrencyLimit, RateLimit};
 use super::fault_status::StoreWork;
-use super::object_store_access::PrefixOwner;
 use super::shared_handles::RemoteStorage;
 use super::task_error::TaskError;
 use bytes::Bytes;
@@ -59,9 +58,7 @@ impl Uploader {
     ) -> Result<(), TaskError> {
         let RemoteStorage { store, metadata, node_context, .. } = &*self.remote;
         let _permit = self.concurrency.enter(self.remote.option(|it| it.uploads_max)).await;
-        if let PrefixOwner::Other { cluster_id } = store.owner().await? {
-            return Err(TaskError::ForeignPrefix(store.foreign_error(&cluster_id)));
-        }
+        store.may_upload().await?;
         let exporter = Arc::clone(replica);
         let export = move || exporter.export_segment(base_offset);
         let exported = node_context.env.block("export a segment", export).await;
@@ -128,7 +125,8 @@ impl Uploader {
             Manifest::build(attempt.partition, &attempt.segment, &indexes, chunk_bytes);
         store.put(&attempt.key(ObjectKind::Indexes), indexes).await?;
         store.put(&attempt.key(ObjectKind::Manifest), manifest.encode().into()).await?;
-        Ok(())
+        // A share can be unmounted at any time, and replicas trim once the upload is recorded.
+        store.confirm_identity().await.map(drop)
     }
 
     async fn put_log(&self, attempt: &Attempt<'_>) -> Result<(), TaskError> {
@@ -142,9 +140,10 @@ impl Uploader {
         let mut upload = store.start_upload(&key).await?;
         for number in 0..size.div_ceil(part_bytes) {
             let range = number * part_bytes..size.min((number + 1) * part_bytes);
-            upload = store.put_part(&key, upload, self.read_part(attempt, range).await?).await?;
+            upload =
+                store.client.put_part(&key, upload, self.read_part(attempt, range).await?).await?;
         }
-        Ok(store.track(StoreWork::Write, &key, upload.complete()).await?)
+        Ok(store.client.track(StoreWork::Write, &key, upload.complete()).await?)
     }
 
     /// Waits until the upload rate limit allows it, then reads the bytes `range` of the local

@@ -12,7 +12,8 @@ fn uploads_carry_the_configured_headers_to_the_buckets_host() {
         storage_class: Some("STANDARD_IA".to_owned()),
         is_virtual_hosted: true,
     };
-    let started = "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+    let started =
+        "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
     let responses = vec![(200, String::new()), (200, started.to_owned())];
     let heads = scripted_with(s3(ENDPOINT), &options, responses, |store| async move {
         assert_eq!(store.put("a", "1".into()).await, Ok(()));

@@ -1,5 +1,6 @@
 //! Tiered storage, as stock clients, Apache Kafka and operators see it.
 
+mod backup_safety;
 mod cluster;
 mod faults;
 mod fixture;

@@ -23,6 +23,8 @@ Examples:
   keld restore --at 2026-05-01T14:30Z        # the cluster as it was then
   keld restore orders --at 2h --as orders-before
   keld restore --list                        # the catalogs in the store
+  keld restore --check                       # what a restore of this cluster would bring back
+  keld restore --flush                       # upload everything, as before a shutdown
 
 The brokers read their own keld.remote.location. Segments stay in the store, and offsets are
 preserved. After an interruption, run the same command again.";
@@ -38,7 +40,7 @@ pub(super) struct Restore {
     /// Restore to this time, such as 2026-05-01T14:30Z, 14:30 or 2h (default: the newest record).
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// Catalog to restore from, as shown by --list (default: the newest that fits).
+    /// Catalog to restore from, as shown by --list (default: the one that has the records).
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     source: Option<Id>,
     /// Show what would be restored, and change nothing.
@@ -74,9 +76,18 @@ pub(super) struct Restore {
     /// Only list the catalogs in the store.
     #[arg(long, conflicts_with_all = RESTORE_OPTIONS, conflicts_with = "flush")]
     list: bool,
-    /// Only write this cluster's catalog to the store now.
+    /// Only upload all records of the tiered topics and this cluster's catalog, and wait for that.
     #[arg(long, conflicts_with_all = RESTORE_OPTIONS)]
     flush: bool,
+    /// With --flush, write the catalog without rolling and uploading segments.
+    #[arg(long, requires = "flush")]
+    catalog_only: bool,
+    /// Only check that this cluster can be restored from the store, and show how far.
+    #[arg(long, conflicts_with_all = RESTORE_OPTIONS, conflicts_with_all = ["list", "flush"])]
+    check: bool,
+    /// Only make the brokers' store this cluster's own, even if it is empty or another cluster's.
+    #[arg(long, conflicts_with_all = RESTORE_OPTIONS, conflicts_with_all = ["list", "flush", "check"])]
+    claim_store: bool,
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -84,7 +95,7 @@ pub(super) struct Restore {
 }
 
 /// The IDs of the `keld restore` arguments that configure a restore, and therefore conflict with
-/// `--list` and `--flush`.
+/// `--list`, `--flush`, `--check` and `--claim-store`.
 const RESTORE_OPTIONS: [&str; 15] = [
     "topics",
     "topic",
@@ -110,9 +121,25 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Restore) -> Ou
         print_sources(terminal, env, &sources, verb.shown.form());
         return Ok(());
     }
-    if verb.flush {
-        restore::flush(&admin, &mut TerminalMonitor::new(terminal, env)).await?;
+    if verb.catalog_only {
+        restore::flush_catalog(&admin, &mut TerminalMonitor::new(terminal, env)).await?;
         verb.shown.done(terminal, "the catalog in the store is up to date");
+        return Ok(());
+    }
+    if verb.flush {
+        let local = restore::flush(&admin, &mut TerminalMonitor::new(terminal, env)).await?;
+        verb.shown.done(terminal, "the catalog and the uploads in the store are up to date");
+        terminal.flush();
+        if !local.is_empty() {
+            let names = local.join(", ");
+            terminal.error(format!("warning: these topics do not upload their records: {names}"));
+        }
+        return Ok(());
+    }
+    if verb.claim_store {
+        verb.connect.confirm(terminal, "make the object store this cluster's own")?;
+        restore::take_over(&admin, &mut TerminalMonitor::new(terminal, env)).await?;
+        verb.shown.done(terminal, "this cluster owns the store");
         return Ok(());
     }
     if !request.dry_run {
@@ -153,6 +180,7 @@ impl Restore {
                 at_ms: at.map(|at| at.ms),
                 salvage: self.salvage,
                 partial_transactions: self.partial_transactions,
+                is_check: self.check,
             },
             configs: self.config.iter().map(config).collect::<Result<_, _>>()?,
             replicas: self.replicas,
@@ -161,7 +189,7 @@ impl Restore {
             no_offsets: self.no_offsets,
             no_settings: self.no_settings,
             take_over: self.take_over,
-            dry_run: self.dry_run,
+            dry_run: self.dry_run || self.check,
         })
     }
 }

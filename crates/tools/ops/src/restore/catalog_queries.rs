@@ -1,11 +1,12 @@
 //! Queries Keld brokers about the restore catalog: the metadata and offsets that a cluster saves in
 //! its object store, so that it can be rebuilt from there.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use keld_catalog::{
-    AdoptionStatus, CatalogQuery, CatalogResponse, Plan, PlanRequest, Problem, Source,
+    AdoptionStatus, CatalogQuery, CatalogResponse, Plan, PlanRequest, Problem, Source, UploadReport,
 };
 use keld_client::Admin;
 use keld_types::BrokerId;
@@ -25,9 +26,47 @@ pub async fn sources(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<Sou
     }
 }
 
+/// Uploads all records of the tiered topics, then writes the catalog. Returns the names of the
+/// topics that have records, but neither upload nor copy them.
+pub async fn flush(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>, Failure> {
+    let uploaded = upload(admin, monitor).await;
+    // The catalog is worth writing even if a partition is not uploaded.
+    let written = flush_catalog(admin, monitor).await;
+    uploaded.and_then(|local_topics| written.map(|()| local_topics))
+}
+
+async fn upload(admin: &Admin, monitor: &mut dyn Monitor) -> Result<Vec<String>, Failure> {
+    let mut all = UploadReport::default();
+    let mut result = Ok(());
+    for broker in brokers(admin).await? {
+        match ask_if_known(admin, broker, &CatalogQuery::Upload, monitor).await {
+            Ok(Some(CatalogResponse::Uploaded(report))) => {
+                all.led.extend(report.led);
+                all.elsewhere.extend(report.elsewhere);
+                all.local_topics.extend(report.local_topics);
+            }
+            Ok(_) => {
+                let message = format!("broker {broker} cannot upload its segments on request");
+                let hint = "upgrade it, or write only the catalog with --catalog-only";
+                result = result.and(Err(Failure::failed(message).with_hint(hint)));
+            }
+            Err(failure) => result = result.and(Err(failure)),
+        }
+    }
+    result?;
+
+    let led = BTreeSet::from_iter(all.led);
+    if let Some(partition) = all.elsewhere.iter().find(|name| !led.contains(*name)) {
+        let message = format!("cannot store {partition}: it has no leader, or its leader changed");
+        return Err(Failure::failed(message)
+            .with_hint("see `keld cluster health`, then run the same command again"));
+    }
+    Ok(BTreeSet::from_iter(all.local_topics).into_iter().collect())
+}
+
 /// Makes every broker write its part of the restore catalog to the object store now. The catalog
 /// holds the metadata and offsets from which the cluster can be rebuilt.
-pub async fn flush(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
+pub async fn flush_catalog(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
     // The first broker writes the mark, which should see the others' copies.
     for broker in brokers(admin).await?.into_iter().rev() {
         ask(admin, broker, &CatalogQuery::Flush, monitor).await?;
@@ -46,12 +85,13 @@ pub(super) async fn plan(
     }
 }
 
-/// Makes this cluster the owner of its key prefix in the object store, and so the only cluster that
-/// writes there. Sends the request to every broker, because each one remembers which cluster owns
-/// the prefix.
-pub(super) async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
-    for broker in brokers(admin).await? {
-        ask(admin, broker, &CatalogQuery::TakeOver, monitor).await?;
+/// Makes the brokers' object store this cluster's, and this cluster the owner of its key prefix.
+/// Fails if a broker then sees another store.
+pub async fn take_over(admin: &Admin, monitor: &mut dyn Monitor) -> Outcome {
+    ask_any(admin, &CatalogQuery::TakeOver, monitor).await?;
+    for broker in brokers(admin).await?.into_iter().skip(1) {
+        // A broker of release 3 does not know the query, and reads the marker again by itself.
+        ask_if_known(admin, broker, &CatalogQuery::CheckOwner, monitor).await?;
     }
     Ok(())
 }
@@ -106,18 +146,29 @@ async fn ask(
     query: &CatalogQuery,
     monitor: &mut dyn Monitor,
 ) -> Result<CatalogResponse, Failure> {
+    ask_if_known(admin, broker, query, monitor).await?.ok_or_else(unsupported)
+}
+
+/// Like [`ask`], but returns `None` if the broker does not know the query.
+async fn ask_if_known(
+    admin: &Admin,
+    broker: BrokerId,
+    query: &CatalogQuery,
+    monitor: &mut dyn Monitor,
+) -> Result<Option<CatalogResponse>, Failure> {
     let (name, clock) = (query.to_string(), &admin.client().env().clock);
     monitor.start_phase();
     loop {
         let lines = admin.describe_lines(broker, &name).await?;
-        match CatalogResponse::parse(&lines).ok_or_else(unsupported)? {
+        let Some(response) = CatalogResponse::parse(&lines) else { return Ok(None) };
+        match response {
             CatalogResponse::Working { total: 0, .. } => {}
             CatalogResponse::Working { done, total } => {
                 let label = "reading the store";
                 monitor.progress(PhaseProgress { label, done, total, bytes: None });
             }
             CatalogResponse::Failed(problem) => return Err(failure(problem)),
-            response => return Ok(response),
+            response => return Ok(Some(response)),
         }
         clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
     }

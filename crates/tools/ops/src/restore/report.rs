@@ -107,8 +107,9 @@ impl RestoreReport {
         }
         if let Some(owner) = plan.prefix_owner.as_ref().filter(|_| !request.take_over) {
             warnings.push(format!(
-                "{} belongs to cluster {owner}, so this cluster cannot upload: if that cluster is \
-                 gone, run the same command with --take-over",
+                "{} belongs to another cluster (ID {owner}), so this cluster deletes none of its \
+                 objects, and uploads only if it has the same ID: if that cluster is gone, run the \
+                 same command with --take-over",
                 plan.location
             ));
         }

@@ -27,6 +27,8 @@ pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &Topic
     if topic.as_str() == METADATA_TOPIC {
         // Replicas delete their local segments on the strength of these records.
         (settings.ack_policy, settings.log.flush_sealed) = (AckPolicy::Durable, true);
+        // An upload needs these records, and only uploads free a disk that is down to its reserve.
+        settings.log.free_bytes_min = 0;
     }
     if node.balancer.rate_of(node.node_id).is_some() {
         settings.throttled_following =
@@ -76,8 +78,10 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
             file_delete_delay_ms: config.file_delete_delay_ms,
             delete: config.cleanup_policy.delete,
             compact: config.cleanup_policy.compact,
-            // Also on a broker without a store, which must not skip the remote records.
-            tiered: config.tiering.enabled,
+            // Also on a broker without a store, which must not skip the remote records. After
+            // tiering is turned off, its task clears the flag once no remote segment is left.
+            tiered: config.tiering.enabled
+                || (config.tiering.delete_on_disable && node.tiering.is_some()),
             delete_retention_ms: config.delete_retention_ms,
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,

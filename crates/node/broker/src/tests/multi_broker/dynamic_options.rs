@@ -189,6 +189,7 @@ const TIERED_TOPIC: &[Check] = &[
 #[rustfmt::skip]
 const TIERED_BROKER: &[Check] = &[
     ("follower.fetch.last.tiered.offset.enable=false", "follower_starts_at_pending_upload: false"),
+    ("keld.remote.delete.delay.ms=99", "delete_delay_ms: 99"),
     ("keld.remote.roll.ms=95", "roll_ms: 95 "),
     ("log.local.retention.bytes=92", "local_retention_bytes: 92,"),
     ("log.local.retention.ms=91", "local_retention_ms: 91,"),

@@ -5,6 +5,7 @@
 use super::download::Span;
 use super::error::{Blocked, RemoteError};
 use super::handle::{RemoteReader, lineage_of, remote_partition};
+use crate::tiering::planner_input::has_turned_tiering_off;
 use keld_replication::{
     Blocking, ListOffsetsResult, OffsetQuery, Partition, ReadFrom, RemoteView, ServedBy,
 };
@@ -105,6 +106,13 @@ impl RemoteReader {
 
     fn pending_upload(&self, lookup: &OffsetLookup<'_>) -> Result<ListOffsetsResult, Blocked> {
         let view = lookup.view()?;
+        let node_context = &self.storage.node_context;
+        let topic = &lookup.partition.topic_partition().topic;
+        // A new follower must not skip records whose remote copies are about to be deleted.
+        if has_turned_tiering_off(node_context, &node_context.image(), topic) {
+            return Ok(ListOffsetsResult::NONE);
+        }
+
         let start = view.offsets.log_start;
         Ok(match self.last_tiered(lookup.partition, &view)? {
             Some(last) => at(&view, last.next().max(start)),

@@ -219,7 +219,11 @@ impl Fixture {
         self.keld("topic delete witness --purge");
         self.await_swept("witness");
         assert_eq!(self.stored("lagging").len(), 5);
+
+        // A shorter period applies to later deletions only.
         self.keld("config set brokers keld.topic.delete.grace.ms=1");
-        self.await_swept("lagging");
+        self.keld("topic delete aging");
+        self.await_swept("aging");
+        assert_eq!(self.stored("lagging").len(), 5);
     }
 }

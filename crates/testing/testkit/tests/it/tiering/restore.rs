@@ -24,12 +24,12 @@ const TIERED: &str = "-c remote.storage.enable=true -c retention.ms=-1";
 const PARTITIONS: [(&str, i32); 3] = [("orders", 0), ("orders", 1), ("payments", 0)];
 
 #[track_caller]
-fn report(bootstrap: &str, line: &str) -> Value {
+pub(super) fn report(bootstrap: &str, line: &str) -> Value {
     serde_json::from_str(&keld(bootstrap, &format!("{line} -o json"))).expect("JSON")
 }
 
 #[track_caller]
-fn assert_fails(bootstrap: &str, line: &str, expected: &[&str]) {
+pub(super) fn assert_fails(bootstrap: &str, line: &str, expected: &[&str]) {
     let error = format!("{:#}", try_keld(bootstrap, line).expect_err(line));
     assert!(expected.iter().all(|part| error.contains(part)), "{error}");
 }
@@ -50,11 +50,11 @@ fn topic_in<'a>(report: &'a Value, topic: &str) -> &'a Value {
     topics.find(|it| it["topic"] == topic).unwrap_or_else(|| panic!("no {topic} in {report}"))
 }
 
-/// Runs `keld restore --flush` to write the restore catalog to remote storage. Returns the time of
+/// Writes the restore catalog to remote storage, and uploads no segment. Returns the time of
 /// the restore point that this creates, in Unix milliseconds.
 #[track_caller]
-fn flush(bootstrap: &str) -> i64 {
-    eventually("the catalog is written", || try_keld(bootstrap, "restore --flush"));
+pub(super) fn flush(bootstrap: &str) -> i64 {
+    eventually("the catalog is written", || try_keld(bootstrap, "restore --flush --catalog-only"));
     let listed = report(bootstrap, "restore --list");
     let own = listed.as_array().expect("a list").iter().find(|it| it["is_current"] == true);
     own.and_then(|it| it["newest_ms"].as_i64()).unwrap_or_else(|| panic!("{listed}"))

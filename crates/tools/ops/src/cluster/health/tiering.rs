@@ -35,6 +35,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
     }
     let mut findings = faults(&statuses, admin.client().env().clock.wall_ms());
     findings.extend(summary(&statuses));
+    findings.extend(turning_off(&statuses));
     if snapshot.topics.contains_key(METADATA_TOPIC) {
         findings.extend(unchecked.into_iter().map(|(cause, remedy)| {
             Finding::new(Level::Note, format!("cannot check tiered storage: {cause}"), remedy)
@@ -107,8 +108,27 @@ fn headline(kind: FaultKind) -> (Level, &'static str) {
         FaultKind::MetadataUnavailable => {
             (Level::Warning, "the remote segment metadata is unavailable")
         }
+        FaultKind::WrongStore => (Level::Critical, "the object store is not this cluster's"),
+        FaultKind::CatalogOutdated => {
+            (Level::Warning, "the backup in the object store is outdated")
+        }
+        FaultKind::LeaderWaiting => (Level::Critical, "a new leader waits for the object store"),
         FaultKind::Unknown => (Level::Warning, "tiered storage has a fault"),
     }
+}
+
+/// A note on the partitions that still have remote segments although tiering is off.
+fn turning_off(statuses: &[(BrokerId, TieringStatus)]) -> Option<Finding> {
+    let replicas = statuses.iter().flat_map(|(_, status)| &status.partitions);
+    let leaders = replicas.filter(|it| it.is_leader && it.is_turning_off);
+    let names: Vec<String> = leaders.map(|it| format!("{}-{}", it.topic, it.partition)).collect();
+    let what = format!(
+        "tiering is off, but remote segments remain for {}: a replica lacks their records, which \
+         are within the local retention",
+        plural(names.len(), "partition")
+    );
+    let remedy = "wait until they expire, or give them up with `keld topic trim`";
+    (!names.is_empty()).then(|| Finding::new(Level::Note, what, remedy).about(names))
 }
 
 /// Builds a summary of tiered storage (partition count, sizes and upload lag) from the status of

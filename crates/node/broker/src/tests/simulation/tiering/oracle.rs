@@ -12,7 +12,7 @@ use crate::tests::simulation::nodes::Slot;
 use crate::tests::simulation::replication_invariants::mix;
 use bytes::Bytes;
 use keld_object_store::sim::{SimBucket, SimEvent};
-use keld_tiering::{METADATA_TOPIC, MetadataRecord, ObjectKind, SegmentState};
+use keld_tiering::{METADATA_TOPIC, MetadataRecord, ObjectKind, SegmentState, StoreClaim};
 use keld_types::Uuid;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -170,6 +170,7 @@ impl Oracle {
                 Ok(())
             }
             MetadataRecord::Update { update, .. } => self.update(update.id, update.state),
+            record if StoreClaim::of(&record).is_some() => Ok(()),
             MetadataRecord::PartitionDelete { .. } if self.is_deleted => Ok(()),
             record => Err(format!("T5: {record:?} for a topic that exists")),
         }

@@ -1,0 +1,234 @@
+//! Tests that the store keeps its records, and gives the right ones back, when it meets a second
+//! cluster, a missing mount, a lost disk or an operator's mistake.
+
+use super::fixture::{
+    FAST, LATEST, LOCAL_START, LOG_START, await_finding, await_no_problem, await_remote_only,
+    create_topic, files, findings, keld, list_offset, reassign, try_keld,
+};
+use super::restore::{assert_fails, flush, report};
+use anyhow::ensure;
+use keld_testkit::{
+    Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, eventually,
+};
+use keld_wire::messages::delete_topics_request::DeleteTopicState;
+use keld_wire::messages::{DeleteTopicsRequest, ElectLeadersRequest};
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+
+const TIERED: &str = "-c remote.storage.enable=true -c retention.ms=-1";
+const COLD: &str = "-c remote.storage.enable=true -c retention.ms=-1 -c local.retention.ms=1";
+
+/// Starts a cluster of one node. All of them have the same cluster ID.
+fn node_on(store: &Path) -> TestNode {
+    let options = NodeOptions::default()
+        .with("keld.remote.location", store.to_str().expect("UTF-8"))
+        .with("keld.remote.catalog.interval.ms", "500");
+    let options = FAST.iter().fold(options, |all, (name, value)| all.with(name, value));
+    TestNode::started(Broker::Keld, options).expect("a node")
+}
+
+fn lines(numbers: Range<i64>) -> String {
+    numbers.map(|number| format!("{number}\n")).collect()
+}
+
+/// Produces `numbers` to partition 0, each with itself as its key.
+fn write(bootstrap: &str, topic: &str, numbers: Range<i64>) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let keyed: String = numbers.map(|number| format!("{number}:{number}\n")).collect();
+    fs::write(file.path(), keyed).expect("written");
+    keld(bootstrap, &format!("produce {topic} -p 0 -K : --file {}", file.path().display()));
+}
+
+#[track_caller]
+fn assert_has(bootstrap: &str, topic: &str, numbers: Range<i64>) {
+    assert_eq!(keld(bootstrap, &format!("consume {topic} -o beginning -e")), lines(numbers));
+}
+
+fn segments(store: &Path, topic: &str) -> usize {
+    let manifests = files(store, ".rsm-manifest");
+    manifests.iter().filter(|path| path.to_string_lossy().contains(&format!("/{topic}-"))).count()
+}
+
+#[track_caller]
+fn await_swept(store: &Path, topic: &str) {
+    eventually("the objects are deleted", || {
+        ensure!(segments(store, topic) == 0, "{topic} has segments");
+        Ok(())
+    });
+}
+
+#[test]
+fn only_the_owner_deletes_what_a_restore_adopted() {
+    let store = tempfile::tempdir().expect("a directory");
+    let live = node_on(store.path());
+    let broker = live.bootstrap();
+    keld(&broker, &format!("topic create orders {TIERED} -c remote.copy.lag.ms=3600000"));
+    keld(&broker, "config set brokers min.insync.replicas=2 keld.remote.roll.ms=7200000");
+    keld(&broker, "config set brokers message.max.bytes=2000000");
+    write(&broker, "orders", 0..20);
+    keld(&broker, "restore --flush");
+    let checked = report(&broker, "restore --check");
+    assert_eq!(checked["topics"][0]["partitions"][0]["end"], 20, "{checked}");
+
+    // The drill uploads and deletes its own segments, but none of the live cluster's.
+    let drill = node_on(store.path());
+    let other = drill.bootstrap();
+    keld(&other, "config set brokers message.max.bytes=3000000");
+    let warnings = report(&other, "restore")["warnings"].to_string();
+    for expected in ["--take-over", "other values: broker option message.max.bytes=2000000"] {
+        assert!(warnings.contains(expected), "{warnings}");
+    }
+    let options = keld(&other, "config get brokers");
+    let has =
+        |name, value| options.lines().any(|it| it.split_whitespace().take(2).eq([name, value]));
+    assert!(has("min.insync.replicas", "2") && has("keld.remote.roll.ms", "7200000"), "{options}");
+    assert_has(&other, "orders", 0..20);
+    write(&other, "orders", 20..25);
+    keld(&other, "restore --flush");
+    assert_eq!(segments(store.path(), "orders"), 2);
+    keld(&other, "topic delete orders --purge");
+    eventually("the drill's segment is deleted", || {
+        ensure!(segments(store.path(), "orders") < 2, "not yet");
+        Ok(())
+    });
+    assert_eq!(report(&broker, "restore --check")["topics"], checked["topics"]);
+
+    // After a take-over, the earlier owner writes nothing.
+    keld(&other, "restore --claim-store");
+    assert_fails(&broker, "restore --flush", &["another cluster with the same ID"]);
+}
+
+#[test]
+fn an_empty_directory_is_not_taken_for_the_store() {
+    let root = tempfile::tempdir().expect("a directory");
+    let store = root.path().join("store");
+    let share = root.path().join("share");
+    let node = node_on(&store);
+    let broker = node.bootstrap();
+    keld(&broker, &format!("topic create orders {COLD}"));
+    write(&broker, "orders", 0..10);
+    await_remote_only(&broker, "orders", 0, 10);
+
+    // The share goes away while the broker trusts its last check.
+    fs::rename(&store, &share).expect("moved");
+    write(&broker, "orders", 10..20);
+    await_finding(&broker, &["is not the store that this cluster has used"]);
+    assert_eq!(list_offset(&broker, "orders", 0, LOCAL_START).expect("an offset"), 10);
+    fs::create_dir_all(&store).expect("a mount point");
+    fs::rename(&store, root.path().join("below")).expect("moved");
+    fs::rename(&share, &store).expect("moved");
+    await_remote_only(&broker, "orders", 0, 20);
+    await_no_problem(&broker);
+    assert_has(&broker, "orders", 0..20);
+
+    // The segment metadata is rebuilt from the manifests.
+    let topic =
+        DeleteTopicState { name: Some("__remote_log_metadata".into()), ..Default::default() };
+    let request =
+        DeleteTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    let deleted = keld_testkit::ask(&broker, request).expect("a response");
+    assert!(deleted.responses[0].error_code.is_none(), "{deleted:?}");
+    assert_has(&broker, "orders", 0..20);
+    await_no_problem(&broker);
+}
+
+#[test]
+fn a_restore_asks_which_history_is_meant_and_undoes_a_trim() {
+    let store = tempfile::tempdir().expect("a directory");
+    let mut lost = node_on(store.path());
+    let broker = lost.bootstrap();
+    keld(&broker, &format!("topic create orders {COLD}"));
+    keld(&broker, "config set brokers keld.remote.delete.delay.ms=3600000");
+    write(&broker, "orders", 0..20);
+    await_remote_only(&broker, "orders", 0, 20);
+    let before_ms = flush(&broker);
+    write(&broker, "orders", 20..30);
+    keld(&broker, "topic trim orders --to 20 --execute");
+    // Deletions precede uploads, so this one shows that the trimmed segments had their turn.
+    write(&broker, "orders", 30..31);
+    await_remote_only(&broker, "orders", 0, 31);
+    keld(&broker, &format!("restore orders --at {before_ms} --as before"));
+    assert_has(&broker, "before", 0..20);
+    keld(&broker, "restore --flush");
+    lost.kill();
+
+    // A deployment creates the topic again. It is passed over while it is empty.
+    let node = node_on(store.path());
+    let broker = node.bootstrap();
+    keld(&broker, &format!("topic create orders {COLD}"));
+    flush(&broker);
+    keld(&broker, "restore orders --as first");
+    assert_has(&broker, "first", 20..31);
+    write(&broker, "orders", 0..3);
+    keld(&broker, "restore --flush");
+    let asked = ["(3 records, this cluster's)", "(11 records)", "--source"];
+    assert_fails(&broker, "restore orders --as second", &asked);
+}
+
+#[test]
+fn a_replica_without_the_uploaded_records_does_not_lose_them() {
+    let store = tempfile::tempdir().expect("a directory");
+    let plan = ClusterPlan::keld(1)
+        .with("keld.remote.location", store.path().to_str().expect("UTF-8"))
+        .with("keld.remote.catalog.interval.ms", "500");
+    let plan = FAST.iter().fold(plan, |plan, (name, value)| plan.with(name, value));
+    let mut cluster = TestCluster::start(plan).expect("a cluster");
+    let first = cluster.bootstrap();
+    for (topic, options) in
+        [("orders", COLD), ("leaving", TIERED), ("prices", "-c cleanup.policy=compact")]
+    {
+        create_topic(&first, &format!("{topic} -p 2 -r 1 {options}"));
+        write(&first, topic, 0..20);
+    }
+    keld(&first, "restore --flush");
+    let id = cluster.add_node(&NodePlan::new(Broker::Keld, Roles::Broker));
+    let second = cluster.node(id).bootstrap();
+    cluster.await_partitions("the new broker has a replica", "__remote_log_metadata", |state| {
+        state.replicas.len() == 2 && state.is_in_sync()
+    });
+    for topic in ["orders", "leaving", "prices"] {
+        reassign(&cluster, topic, &[id]);
+    }
+
+    // The moved replica starts after the uploaded records, which are within the local retention.
+    let off = "remote.storage.enable=false remote.log.delete.on.disable=true";
+    keld(&first, &format!("config set topic:leaving {off}"));
+    eventually("health names the partition", || {
+        let findings = findings(&first)?;
+        ensure!(findings.iter().any(|it| it["partitions"][0] == "leaving-0"), "{findings:#?}");
+        Ok(())
+    });
+    assert_eq!(list_offset(&second, "leaving", 0, LOCAL_START).expect("an offset"), 20);
+    assert_has(&first, "leaving", 0..20);
+    keld(&first, "config set topic:leaving local.retention.ms=1");
+    await_swept(store.path(), "leaving");
+    assert_eq!(list_offset(&second, "leaving", 0, LOG_START).expect("an offset"), 20);
+
+    // The only replicas are lost with their disk.
+    let before_ms = flush(&first);
+    cluster.stop(id);
+    cluster.wipe(id);
+    cluster.restart(id);
+    let unclean = ElectLeadersRequest {
+        election_type: 1,
+        topic_partitions: None,
+        timeout_ms: 10_000,
+        ..Default::default()
+    };
+    let end = eventually("the empty replica leads", || {
+        cluster.ask(unclean.clone())?;
+        list_offset(&second, "orders", 0, LATEST)
+    });
+    assert_eq!(end, 20);
+    write(&first, "orders", 20..25);
+    assert_has(&first, "orders", 0..25);
+
+    // The compacted topic reuses its offsets, and the store keeps both histories apart.
+    write(&first, "prices", 100..110);
+    eventually("the store is flushed", || try_keld(&first, "restore --flush"));
+    keld(&first, "restore prices --as later");
+    assert_has(&first, "later", 100..110);
+    keld(&first, &format!("restore prices --at {before_ms} --as earlier"));
+    assert_has(&first, "earlier", 0..20);
+}
