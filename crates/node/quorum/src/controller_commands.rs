@@ -1,6 +1,7 @@
 //! Runs controller commands and appends their records. Each command sees the effects of the earlier
 //! ones.
 
+use crate::bootstrap_snapshot;
 use crate::driver_state::Core;
 use crate::error::QuorumError;
 use crate::pending_batches::PendingBatch;
@@ -127,6 +128,10 @@ impl Core {
             wall_ms: env.clock.wall_ms(),
             uuids: &mut uuids,
         };
+        if matches!(&command, Command::Activate { bootstrap, .. } if !bootstrap.is_empty()) {
+            // The log is empty, even if the image has the records of the snapshot at offset 0.
+            return self.controller.decide(&ClusterImage::empty(), command, &mut context);
+        }
         self.controller.decide(image, command, &mut context)
     }
 
@@ -185,11 +190,11 @@ impl Core {
         Ok(EncodedBatch { bytes, summary, pending: PendingBatch { records: Vec::new(), last } })
     }
 
-    /// The metadata records that initialize a new cluster: those in `bootstrap.checkpoint`, or
-    /// defaults if that file is missing. Empty once the cluster is bootstrapped.
+    /// The metadata records that initialize a new cluster: those in the snapshot at offset 0 or in
+    /// `bootstrap.checkpoint`, or else defaults. Empty once the cluster is bootstrapped.
     pub(crate) fn bootstrap_records(&self) -> Result<Vec<VersionedRecord>, QuorumError> {
         if self.image().features.metadata_version.is_some() {
-            return Ok(Vec::new());
+            return bootstrap_snapshot::unpublished_records(&self.files, self.image());
         }
         let path = self.bootstrap_path.clone();
         match self.env.disk.read_file(&path, BOOTSTRAP_BYTES_MAX) {

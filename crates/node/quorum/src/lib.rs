@@ -19,6 +19,7 @@
 
 mod active_controller;
 mod addresses;
+mod bootstrap_snapshot;
 mod controller_commands;
 mod describe;
 mod driver;

@@ -1,6 +1,7 @@
 //! Tests of a single-voter quorum: crash recovery on the simulated disk, and startup on directories
 //! written by Apache Kafka 4.3.1.
 
+mod bootstrap_snapshot;
 mod corrupt_responses;
 
 use crate::driver_state::Core;
