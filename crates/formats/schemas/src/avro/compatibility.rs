@@ -2,17 +2,39 @@
 
 use super::{AvroSchema, Enum, Field, Kind, Record, TypeId};
 use crate::compatibility::{Incompatibility, Rule};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// The maximum recursion depth when two Avro schemas are compared for compatibility. Deeper schemas
 /// are reported as too complex.
 const DEPTH_MAX: usize = 500;
 
+/// The number of incompatibilities of one record or union at which the search for more stops. A
+/// type that is used twice at each level would otherwise double the list per level.
+const FINDINGS_MAX: usize = 100;
+
+/// The number of missing enum symbols that a message names.
+const SYMBOLS_SHOWN_MAX: usize = 100;
+
+/// The maximum number of pairs of types that are compared. Schemas that need more, such as unions
+/// of thousands of records with one name, are reported as too complex.
+const PAIRS_MAX: usize = 500_000;
+
+/// The branches of a reader's union, by the unqualified names that they can read. Branches without a
+/// name are under the empty string.
+type Branches<'a> = BTreeMap<&'a str, Vec<TypeId>>;
+
 /// Lists why `reader` cannot read data written with `writer`. Empty if it can.
 pub fn incompatibilities(reader: &AvroSchema, writer: &AvroSchema) -> Vec<Incompatibility> {
-    let mut comparison = Comparison { reader, writer, known: BTreeMap::new(), depth: 0 };
+    let mut comparison =
+        Comparison { reader, writer, known: BTreeMap::new(), unions: BTreeMap::new(), depth: 0 };
     let path = reader.name().unwrap_or_default();
-    comparison.compare(reader.root(), writer.root(), &path)
+    let found = comparison.compare(reader.root(), writer.root(), &path);
+    if comparison.known.len() >= PAIRS_MAX {
+        let reason = format!("the schemas have more than {PAIRS_MAX} pairs of types to compare");
+        return vec![Incompatibility::new(Rule::TooComplex, &path, reason)];
+    }
+    found
 }
 
 struct Comparison<'a> {
@@ -21,13 +43,18 @@ struct Comparison<'a> {
     /// The incompatibilities of each pair of reader and writer types compared so far. A pair still
     /// being compared counts as compatible, which ends the recursion of recursive types.
     known: BTreeMap<(TypeId, TypeId), Vec<Incompatibility>>,
+    unions: BTreeMap<TypeId, Rc<Branches<'a>>>,
     depth: usize,
 }
 
-impl Comparison<'_> {
+impl<'a> Comparison<'a> {
     fn compare(&mut self, reader: TypeId, writer: TypeId, path: &str) -> Vec<Incompatibility> {
         if let Some(known) = self.known.get(&(reader, writer)) {
             return known.clone();
+        }
+        if self.known.len() >= PAIRS_MAX {
+            // The result no longer matters, and a compatible pair ends every search.
+            return Vec::new();
         }
         if self.depth > DEPTH_MAX {
             let reason = format!("types are nested more than {DEPTH_MAX} levels deep");
@@ -35,7 +62,8 @@ impl Comparison<'_> {
         }
         self.known.insert((reader, writer), Vec::new());
         self.depth += 1;
-        let found = self.compare_new(reader, writer, path);
+        let mut found = self.compare_new(reader, writer, path);
+        found.truncate(FINDINGS_MAX);
         self.depth -= 1;
         self.known.insert((reader, writer), found.clone());
         found
@@ -54,11 +82,15 @@ impl Comparison<'_> {
                 found
             }
             (_, Kind::Union(branches)) => {
-                branches.iter().flat_map(|branch| self.compare(reader, *branch, path)).collect()
+                let found = branches.iter().flat_map(|branch| self.compare(reader, *branch, path));
+                found.take(FINDINGS_MAX).collect()
             }
             (Kind::Union(branches), _) => {
+                let by_name = self.branches_by_name(reader, branches);
+                let name = old.named().map_or("", |named| named.name.name.as_str());
+                let mut candidates = by_name.get(name).into_iter().flatten();
                 let is_read =
-                    branches.iter().any(|branch| self.compare(*branch, writer, path).is_empty());
+                    candidates.any(|branch| self.compare(*branch, writer, path).is_empty());
                 if is_read { Vec::new() } else { vec![self.missing_branch(writer, path)] }
             }
             (Kind::Array(new), Kind::Array(old)) => self.compare(*new, *old, &format!("{path}[]")),
@@ -92,6 +124,24 @@ impl Comparison<'_> {
         }
     }
 
+    fn branches_by_name(&mut self, union: TypeId, branches: &[TypeId]) -> Rc<Branches<'a>> {
+        let reader = self.reader;
+        let index = || {
+            let mut by_name = Branches::new();
+            for branch in branches {
+                let Some(named) = reader.get(*branch).kind.named() else {
+                    by_name.entry("").or_default().push(*branch);
+                    continue;
+                };
+                for name in std::iter::once(&named.name).chain(&named.aliases) {
+                    by_name.entry(name.name.as_str()).or_default().push(*branch);
+                }
+            }
+            Rc::new(by_name)
+        };
+        Rc::clone(self.unions.entry(union).or_insert_with(index))
+    }
+
     fn missing_branch(&self, writer: TypeId, path: &str) -> Incompatibility {
         let kind = &self.writer.get(writer).kind;
         let name = kind.named().map_or_else(|| kind.word().to_owned(), |named| named.name.full());
@@ -110,6 +160,9 @@ impl Comparison<'_> {
         let by_name: BTreeMap<&str, &Field> =
             writer.fields.iter().map(|field| (field.name.as_str(), field)).collect();
         for field in &reader.fields {
+            if found.len() >= FINDINGS_MAX {
+                break;
+            }
             let path = format!("{path}.{}", field.name);
             let names = std::iter::once(&field.name).chain(&field.aliases);
             let written = names.filter_map(|name| by_name.get(name.as_str())).next();
@@ -156,12 +209,18 @@ fn symbols(reader: &Enum, writer: &Enum, path: &str) -> Vec<Incompatibility> {
     if reader.default.is_some() {
         return Vec::new();
     }
-    let unknown = writer.symbols.iter().filter(|symbol| !reader.symbols.contains(symbol));
-    let unknown: Vec<&str> = unknown.map(String::as_str).collect();
+    let known: BTreeSet<&String> = reader.symbols.iter().collect();
+    let unknown = writer.symbols.iter().filter(|symbol| !known.contains(symbol));
+    let mut unknown: Vec<&str> = unknown.map(String::as_str).collect();
     if unknown.is_empty() {
         return Vec::new();
     }
-    let reason = format!("the reader's enum lacks {}", unknown.join(", "));
+    let more = match unknown.len().saturating_sub(SYMBOLS_SHOWN_MAX) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    unknown.truncate(SYMBOLS_SHOWN_MAX);
+    let reason = format!("the reader's enum lacks {}{more}", unknown.join(", "));
     vec![Incompatibility::new(Rule::MissingEnumSymbols, path, reason)]
 }
 

@@ -6,6 +6,7 @@ mod canonical;
 mod compatibility_cases;
 mod encode_decode;
 mod json_schema;
+mod large_avro_schemas;
 mod malformed_schemas;
 mod property_tests;
 mod protobuf;
