@@ -5,6 +5,7 @@ pub mod drain_and_rebalance;
 pub mod drained_and_demoted;
 mod execute_reassignment;
 pub mod health;
+mod hidden_topics;
 pub mod info;
 mod planner_input;
 pub mod reassignments;

@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::balancer::{BalancerState, requests};
 use super::drained_and_demoted::{self, BrokerMarks};
 use super::execute_reassignment::{ExecutionReport, PlanExecutor};
+use super::hidden_topics::HiddenTopics;
 use super::placement_plan::{self, Layout, Move, Policy, Reason};
 pub use super::planned_change::PlannedChange;
 use super::state_snapshot::ClusterSnapshot;
@@ -114,6 +115,8 @@ impl ReassignmentPlan {
             .extend(fresh.filter(|change| snapshot.reassignment(&change.partition).is_none()));
         plan.notes
             .extend(planned.obstacles.iter().map(|it| format!("{}; {}", it.message, it.remedy)));
+        let hidden = HiddenTopics::find(admin, &snapshot).await?.description();
+        plan.notes.extend(hidden.map(|hidden| format!("the plan is partial: {hidden}")));
         if !plan.is_empty() {
             // A user who may not read the marks can still reassign.
             plan.note_refilled(BrokerMarks::read(admin).await.unwrap_or_default());
@@ -162,6 +165,8 @@ impl ReassignmentPlan {
         let DrainRequest { brokers, leaders_only, throttle } = request;
         let (snapshot, mut plan) = Self::empty(admin, *throttle).await?;
         brokers.iter().try_for_each(|broker| check_known(&snapshot, *broker))?;
+        let hidden = HiddenTopics::find(admin, &snapshot).await?;
+        brokers.iter().try_for_each(|broker| hidden.require_none_on(&snapshot, *broker))?;
         let marks = BrokerMarks::read(admin).await.unwrap_or_default();
         let mut layout = plan.layout.clone();
         layout.eligible.retain(|id| !brokers.contains(id));

@@ -35,6 +35,7 @@ pub use self::disks::DiskUse;
 pub use self::finding::{Area, Finding, Level};
 pub use self::lag::LagOverview;
 pub use self::quorum::{QuorumStatus, ReplicaLag};
+use super::hidden_topics::{GRANT_HINT, HiddenTopics};
 use super::state_snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
 
@@ -54,8 +55,10 @@ pub struct HealthReport {
     /// Whether there is no warning and no critical problem in an area that
     /// [decides health](Area::decides_health).
     pub healthy: bool,
-    /// Whether there is a warning or a critical problem in any area.
+    /// Whether there is a warning or a critical problem in any area, or the report is partial.
     pub needs_attention: bool,
+    /// Whether the ACLs hide topics from the user, so that the report covers only the others.
+    pub partial: bool,
     /// The cluster ID.
     pub cluster_id: String,
     /// The number of registered brokers.
@@ -97,6 +100,12 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     let (findings, (of_workloads, lag)) =
         join(active_checks::check(admin, snapshot), pipes_and_lag::check(admin, snapshot).boxed())
             .await;
+    if let Some(hidden) = HiddenTopics::find(admin, snapshot).await?.description() {
+        report.partial = true;
+        report.needs_attention = true;
+        let what = format!("cannot check every topic: {hidden}");
+        report.add(vec![Finding::new(Level::Note, what, GRANT_HINT)]);
+    }
     report.add(findings);
     report.add(of_workloads);
     report.lag = lag;
@@ -152,6 +161,7 @@ fn report(symptoms: &Symptoms) -> HealthReport {
     let mut report = HealthReport {
         healthy: true,
         needs_attention: false,
+        partial: false,
         cluster_id: snapshot.cluster_id.clone(),
         brokers: snapshot.brokers.len(),
         fenced: snapshot.brokers.values().filter(|broker| broker.is_fenced).count(),

@@ -32,8 +32,13 @@ fn print(terminal: &mut Terminal, report: &HealthReport) {
     let number = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (critical, warnings) = (number(Level::Critical), number(Level::Warning));
     let verdict = match (critical, warnings) {
-        (0, 0) if report.quorum.is_none() => "only partly checked: no problems found".to_owned(),
+        (0, 0) if report.quorum.is_none() || report.partial => {
+            "only partly checked: no problems found".to_owned()
+        }
         (0, 0) => "healthy".to_owned(),
+        _ if report.healthy && report.partial => {
+            format!("only partly checked: {}", plural(critical + warnings, "warning"))
+        }
         _ if report.healthy => {
             format!("healthy, but needs attention: {}", plural(critical + warnings, "warning"))
         }
@@ -87,6 +92,7 @@ mod tests {
         let report = HealthReport {
             healthy: false,
             needs_attention: true,
+            partial: false,
             disks: Vec::new(),
             lag: None,
             cluster_id: "c".to_owned(),
@@ -128,6 +134,7 @@ mod tests {
         let report = HealthReport {
             healthy: false,
             needs_attention: true,
+            partial: false,
             disks: Vec::new(),
             lag: None,
             cluster_id: "c".to_owned(),

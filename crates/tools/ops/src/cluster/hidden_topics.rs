@@ -1,0 +1,104 @@
+//! Finds out whether the ACLs hide topics from the user, so that a conclusion about the whole cluster
+//! is not drawn from a part of it.
+//!
+//! Metadata omits such topics silently. Log directories list them, but only for brokers that are up,
+//! and only to a user who may describe the cluster.
+
+use std::collections::BTreeSet;
+
+use keld_client::{Admin, ClientError};
+use keld_types::{BrokerId, ErrorCode, TopicName};
+
+use super::state_snapshot::{ClusterSnapshot, replicas};
+use crate::command_error::Failure;
+use crate::text_formatting::plural;
+
+/// The remedy for a partial view.
+pub(super) const GRANT_HINT: &str = "have a super user run `keld acl add NAME describe -t '*'`";
+
+/// A topic name that only a wildcard ACL covers.
+const PROBE: &str = "0-keld-checks-access-to-all-topics";
+
+/// The number of unlisted topics that are checked for a denial. Each denial is logged by a broker.
+const SAMPLES_MAX: usize = 3;
+
+/// The topics that the user may not describe.
+#[derive(Debug, Default)]
+pub(super) struct HiddenTopics {
+    /// Those with a replica in a log directory that the user could list.
+    names: BTreeSet<TopicName>,
+    /// Whether brokers whose log directories are unknown may hold others.
+    may_be_more: bool,
+}
+
+impl HiddenTopics {
+    pub(super) async fn find(
+        admin: &Admin,
+        snapshot: &ClusterSnapshot,
+    ) -> Result<Self, ClientError> {
+        let brokers = snapshot.brokers.keys();
+        let stored = brokers.clone().filter_map(|id| stored_topics(snapshot, *id)).flatten();
+        let mut names: BTreeSet<_> =
+            stored.filter(|it| !snapshot.topics.contains_key(it)).collect();
+
+        // A topic is also unlisted if it was created or deleted while the snapshot was taken.
+        let samples: Vec<TopicName> = names.iter().take(SAMPLES_MAX).cloned().collect();
+        if !is_any_denied(admin, &samples).await? {
+            names.clear();
+        }
+
+        let is_listed = |id: &BrokerId| matches!(snapshot.directories.get(id), Some(Ok(_)));
+        let may_be_more = !brokers.clone().all(is_listed)
+            && (!names.is_empty() || is_any_denied(admin, &[TopicName::new(PROBE)]).await?);
+        Ok(Self { names, may_be_more })
+    }
+
+    /// A sentence on what the user cannot see. `None` if the view is complete.
+    pub(super) fn description(&self) -> Option<String> {
+        let count = plural(self.names.len(), "topic");
+        match (self.names.is_empty(), self.may_be_more) {
+            (true, false) => None,
+            (true, true) => Some("this user may not describe all topics".to_owned()),
+            (false, false) => Some(format!("this user may not describe {count}")),
+            (false, true) => Some(format!("this user may not describe at least {count}")),
+        }
+    }
+
+    /// Fails unless the user sees every replica of `broker`.
+    pub(super) fn require_none_on(
+        &self,
+        snapshot: &ClusterSnapshot,
+        broker: BrokerId,
+    ) -> Result<(), Failure> {
+        let reason = match stored_topics(snapshot, broker) {
+            Some(stored) => match stored.intersection(&self.names).count() {
+                0 => return Ok(()),
+                count => {
+                    format!(
+                        "it has replicas of {} that this user may not describe",
+                        plural(count, "topic")
+                    )
+                }
+            },
+            None if self.may_be_more => {
+                "it is down, and may have replicas of topics that this user may not describe"
+                    .to_owned()
+            }
+            None => return Ok(()),
+        };
+        let message = format!("broker {broker} cannot be drained: {reason}");
+        Err(Failure::failed(message).with_hint(GRANT_HINT))
+    }
+}
+
+/// The topics in the log directories of `broker`, if they are known.
+fn stored_topics(snapshot: &ClusterSnapshot, broker: BrokerId) -> Option<BTreeSet<TopicName>> {
+    let directories = snapshot.directories.get(&broker)?.as_ref().ok()?;
+    Some(directories.iter().flat_map(replicas).map(|(partition, _)| partition.topic).collect())
+}
+
+async fn is_any_denied(admin: &Admin, topics: &[TopicName]) -> Result<bool, ClientError> {
+    let described = admin.describe_topics(topics).await?;
+    let mut errors = described.values().filter_map(|topic| topic.as_ref().err());
+    Ok(errors.any(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+}
