@@ -2,6 +2,7 @@
 # Writes certificates, keystores and revocation lists of many forms to the current directory.
 # NAME.pem holds a key and its chain. Passwords are "secret". `Keystores.java` adds keytool's forms.
 # Without the argument `all`, it stops after the files for revocation and renewal.
+# The argument `policies` adds certificates with policies and extended key usages to those.
 set -euo pipefail
 
 subject=/O=Example/CN=localhost/emailAddress=a@b.invalid
@@ -57,6 +58,20 @@ ca -gencrl | openssl crl -outform DER -out version-2.crl
 ca -gencrl -crl_lastupdate 20200101000000Z -crl_nextupdate 20200201000000Z -out overdue.crl
 
 sign expiring ca /CN=localhost/O=expiring "$localhost" -days 10
+
+if [ "${1:-}" = policies ]; then
+  policy=certificatePolicies=critical,1.2.3.4
+  sign critical-policy ca "$subject" "$policy"
+  sign any-usage ca "$subject" extendedKeyUsage=anyExtendedKeyUsage
+  sign server-usage ca "$subject" extendedKeyUsage=serverAuth
+  constrained="$is_ca"$'\n'"$policy"$'\npolicyConstraints=critical'
+  sign policy-ca ca /CN=policy-ca "$constrained,inhibitPolicyMapping:0"
+  sign below-policy-ca policy-ca "$subject" "$policy"
+  sign explicit-ca ca /CN=explicit-ca "$constrained,requireExplicitPolicy:0"
+  sign below-explicit-ca explicit-ca "$subject" "$localhost"
+  cp plain.key forger.key && self_signed forger /CN=ca
+  sign forged-policy forger "$subject" "$policy"
+fi
 
 [ "${1:-}" = all ] || exit 0
 

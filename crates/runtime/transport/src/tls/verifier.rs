@@ -4,6 +4,8 @@
 //! - A certificate that is itself in the truststore, even a CA's. It must be valid and not revoked.
 //! - A version 1 certificate. `webpki` gets it in the encoding of version 3, and checks the issuer's
 //!   signature against the original bytes (see [`Upgraded`]).
+//! - Critical policy extensions, by the same means, unless they require an explicit policy.
+//! - `anyExtendedKeyUsage` in place of the usage for clients or servers.
 //! - A host name in the common name, if no subject alternative name is a DNS name.
 //!
 //! A CA without a revocation list is not checked for revocations. An overdue list stays in force.
@@ -27,8 +29,9 @@ use rustls::{
 };
 use std::sync::Arc;
 use webpki::{
-    EndEntityCert, KeyUsage, RawPublicKeyEntity, RevocationOptionsBuilder, UnknownStatusPolicy,
-    VerifiedPath, anchor_from_trusted_cert, spki_for_anchor,
+    EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage, RawPublicKeyEntity,
+    RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath, anchor_from_trusted_cert,
+    spki_for_anchor,
 };
 
 /// Verifies peers against one truststore.
@@ -52,6 +55,25 @@ struct PeerChain<'a> {
     leaf: Certificate<'a>,
     upgraded: Option<Upgraded>,
     intermediates: Vec<CertificateDer<'a>>,
+    /// The intermediates that were re-encoded for `webpki`.
+    upgraded_intermediates: Vec<Upgraded>,
+}
+
+/// Accepts `anyExtendedKeyUsage` in place of a required usage.
+struct OrAnyUsage(KeyUsage);
+
+impl ExtendedKeyUsageValidator for OrAnyUsage {
+    fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        const ANY: [usize; 5] = [2, 5, 29, 37, 0];
+        match self.0.validate(purposes) {
+            Err(webpki::Error::RequiredEkuNotFoundContext(context))
+                if context.present.iter().any(|oid| *oid == ANY) =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
+    }
 }
 
 /// Whether a CA in a verified certificate chain has X.509 name constraints. `webpki` applies them
@@ -128,7 +150,8 @@ impl PeerVerifier {
     ) -> Result<NameConstraints, webpki::Error> {
         let lists = &self.truststore.revocation_lists;
         let upgraded = lists.iter().map(|list| &list.upgraded).chain([&chain.upgraded]);
-        let upgraded: Vec<&Upgraded> = upgraded.flatten().collect();
+        let upgraded: Vec<&Upgraded> =
+            upgraded.flatten().chain(&chain.upgraded_intermediates).collect();
         let adapt = |inner: &PeerAlgorithm| OverSignedBytes { inner: *inner, upgraded: &upgraded };
         let adapted: Vec<_> = ALGORITHMS.all.iter().map(adapt).collect();
         let algorithms: Vec<_> =
@@ -146,7 +169,7 @@ impl PeerVerifier {
             &self.anchors,
             &chain.intermediates,
             now,
-            usage,
+            OrAnyUsage(usage),
             revocation,
             Some(&|path| self.check_anchor(path)),
         )?;
@@ -214,12 +237,21 @@ impl<'a> PeerChain<'a> {
         others: &[CertificateDer<'a>],
     ) -> Result<Self, CertificateError> {
         // A version 1 root may end the chain. It cannot be an intermediate CA.
-        let intermediates = others.iter().filter(|it| Upgraded::certificate(it).is_none());
+        let mut intermediates = Vec::new();
+        let mut upgraded_intermediates = Vec::new();
+        for other in others.iter().filter(|it| Upgraded::certificate(it).is_none()) {
+            let upgraded = Upgraded::without_critical_policies(other);
+            intermediates.push(upgraded.as_ref().map_or(other.clone(), |it| it.der.clone().into()));
+            upgraded_intermediates.extend(upgraded);
+        }
+
         Ok(Self {
             der,
             leaf: Certificate::parse(der).ok_or(CertificateError::BadEncoding)?,
-            upgraded: Upgraded::certificate(der),
-            intermediates: intermediates.cloned().collect(),
+            upgraded: Upgraded::certificate(der)
+                .or_else(|| Upgraded::without_critical_policies(der)),
+            intermediates,
+            upgraded_intermediates,
         })
     }
 

@@ -92,6 +92,20 @@ impl TlsNode {
 }
 
 #[test]
+fn critical_policies_and_any_usage_are_accepted_unless_they_restrict_the_client() {
+    let files = CertificateFiles::create(&["policies"]);
+    let [keystore, truststore] = ["plain.pem", "ca.crt"].map(|name| files.path(name));
+    let stores = [("ssl.keystore.location", &*keystore), ("ssl.truststore.location", &*truststore)];
+    let node = TlsNode::start(files, &stores);
+    for name in ["critical-policy", "any-usage", "below-policy-ca"] {
+        assert_eq!(node.connect(&format!("{name}.pem")), Ok(()), "{name}");
+    }
+    for name in ["server-usage", "below-explicit-ca", "forged-policy"] {
+        assert!(node.connect(&format!("{name}.pem")).is_err(), "{name}");
+    }
+}
+
+#[test]
 fn certificates_are_revoked_renewed_and_reported_before_they_expire() {
     let files = CertificateFiles::create(&[]);
     let (keystore, truststore) =
