@@ -21,6 +21,11 @@ pub enum InputError {
     /// The body is valid JSON, but not an OTLP logs export request.
     #[error("the body is not an OTLP log request: `resourceLogs` is missing")]
     NotOtlp,
+    /// The records of an OTLP request would take too much memory.
+    #[error(
+        "the request has too many records for the size of their resource attributes: send smaller batches"
+    )]
+    TooManyRecords,
     /// The body is not a valid Protobuf message.
     #[error("the body is not an OTLP log request in Protobuf encoding")]
     Protobuf,

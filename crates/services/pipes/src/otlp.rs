@@ -19,12 +19,55 @@ use crate::log_normalization::Event;
 /// The maximum nesting depth of the values in an OTLP log record, which bounds stack use.
 const DEPTH_MAX: usize = 50;
 
+/// The memory that the events of one request may take for copies of their resource and scope. Every
+/// record gets such a copy, so a small request could otherwise fill the node's memory.
+const EXPANDED_BYTES_MAX: usize = 64 << 20;
+
+/// How many bytes each byte of the request adds to [`EXPANDED_BYTES_MAX`].
+const EXPANSION_MAX: usize = 16;
+
+/// The estimated memory of an event, and of a value or map entry, without their text.
+const EVENT_BYTES: usize = 256;
+const VALUE_BYTES: usize = 128;
+
 /// The OpenTelemetry resource and instrumentation scope that an OTLP log record comes from.
 #[derive(Clone, Default)]
 struct Origin {
     service: String,
     logger: String,
     attrs: Map<String, Value>,
+    /// The estimated memory of `attrs`.
+    attrs_bytes: usize,
+}
+
+/// The memory that the rest of a request's events may take.
+struct Budget(usize);
+
+impl Budget {
+    fn of(body: &[u8]) -> Self {
+        Self(body.len().saturating_mul(EXPANSION_MAX).saturating_add(EXPANDED_BYTES_MAX))
+    }
+
+    /// Accounts for one event from `origin`.
+    fn charge(&mut self, origin: &Origin) -> Result<(), InputError> {
+        let bytes = EVENT_BYTES + origin.service.len() + origin.logger.len() + origin.attrs_bytes;
+        self.0 = self.0.checked_sub(bytes).ok_or(InputError::TooManyRecords)?;
+        Ok(())
+    }
+}
+
+fn map_bytes(map: &Map<String, Value>) -> usize {
+    map.iter().map(|(name, value)| name.len() + value_bytes(value)).sum()
+}
+
+fn value_bytes(value: &Value) -> usize {
+    VALUE_BYTES
+        + match value {
+            Value::String(text) => text.len(),
+            Value::Array(items) => items.iter().map(value_bytes).sum(),
+            Value::Object(map) => map_bytes(map),
+            Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        }
 }
 
 impl Origin {
@@ -33,7 +76,7 @@ impl Origin {
             Some(Value::String(name)) => name,
             _ => String::new(),
         };
-        Self { service, logger: String::new(), attrs }
+        Self { service, logger: String::new(), attrs_bytes: map_bytes(&attrs), attrs }
     }
 
     fn event(&self, record: Record, now_ns: i64) -> Event {
@@ -88,6 +131,7 @@ struct Record {
 /// Decodes a Protobuf-encoded OTLP logs export request into log events.
 pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
     let mut events = Vec::new();
+    let mut budget = Budget::of(body);
     for (_, resource_logs) in of(body, 1)? {
         let mut origin = Origin::default();
         for (_, resource) in of(resource_logs, 1)? {
@@ -101,6 +145,7 @@ pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
                 }
             }
             for (_, bytes) in of(scope_logs, 2)? {
+                budget.charge(&origin)?;
                 events.push(origin.event(record(bytes)?, now_ns));
             }
         }
@@ -221,6 +266,7 @@ pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
         return Err(InputError::NotOtlp);
     }
     let mut events = Vec::new();
+    let mut budget = Budget::of(body);
     for resource_logs in items(&request["resourceLogs"]) {
         let mut origin =
             Origin::of_resource(plain_object(&resource_logs["resource"]["attributes"]));
@@ -238,6 +284,7 @@ pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
                     span_id: plain_text(&record["spanId"]),
                     name: plain_text(&record["eventName"]),
                 };
+                budget.charge(&origin)?;
                 events.push(origin.event(record, now_ns));
             }
         }
@@ -342,6 +389,18 @@ mod tests {
         }
         assert!(value(&deep, 0).is_ok());
         assert!(value(&deep, DEPTH_MAX - 10).is_err());
+    }
+
+    #[test]
+    fn a_request_that_would_expand_too_far_is_rejected() {
+        let attribute = json!({ "key": "a", "value": { "stringValue": "x".repeat(100_000) } });
+        let request = |count: usize| {
+            let logs = json!({ "resource": { "attributes": [attribute] },
+                "scopeLogs": [{ "logRecords": vec![json!({}); count] }] });
+            json!({ "resourceLogs": [logs] }).to_string()
+        };
+        assert_eq!(of_json(request(100).as_bytes(), 0).expect("small").len(), 100);
+        assert!(matches!(of_json(request(1000).as_bytes(), 0), Err(InputError::TooManyRecords)));
     }
 
     #[test]

@@ -459,10 +459,14 @@ impl Pipe {
         self.settings.iter().map(shown).collect()
     }
 
-    /// Hides the credentials and query strings of the pipe's URLs in a status or log message.
+    /// Hides the credentials and query strings of the pipe's URLs in a status or log message, and
+    /// the path of `sink.url`.
     pub fn redact(&self, message: &str) -> String {
         let urls = self.settings.iter().filter(|(key, value)| is_url(key, value));
-        urls.fold(message.to_owned(), |message, (_, url)| redact(&message, url))
+        urls.fold(message.to_owned(), |message, (key, url)| match key.as_str() {
+            "sink.url" => crate::url_redaction::redact_with_path(&message, url),
+            _ => redact(&message, url),
+        })
     }
 }
 

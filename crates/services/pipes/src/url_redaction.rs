@@ -36,9 +36,31 @@ pub(crate) fn redact(text: &str, url: &str) -> String {
     secrets(url).iter().fold(text.to_owned(), |text, (secret, shown)| text.replace(secret, shown))
 }
 
+/// Like [`redact`], and also hides the path, which is the secret of many webhooks.
+pub(crate) fn redact_with_path(text: &str, url: &str) -> String {
+    let text = redact(text, url);
+    let rest = url.trim().split_once("://").map_or("", |(_, rest)| rest);
+    let location = rest.split(['?', '#']).next().unwrap_or_default();
+    let location = location.rsplit('@').next().unwrap_or_default();
+    match location.split_once('/') {
+        Some((host, path)) if !path.is_empty() => {
+            text.replace(location, &format!("{host}/{HIDDEN}"))
+        }
+        _ => text,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_path_of_a_webhook_is_hidden_in_messages() {
+        let url = "https://hooks.example/T1/secret?key=1";
+        let message = redact_with_path("https://hooks.example/T1/secret: HTTP 404", url);
+        assert_eq!(message, "https://hooks.example/(hidden): HTTP 404");
+        assert_eq!(redact_with_path("http://a/: refused", "http://a/"), "http://a/: refused");
+    }
 
     #[test]
     fn credentials_and_queries_are_hidden_even_in_invalid_urls() {
