@@ -49,6 +49,7 @@ add /tmp/keld.$1
 kafka-topics --version
 test -e /usr/share/man/man1/keld-topic.1.gz
 test "$(stat -c %U /var/lib/keld)" = keld
+test "$(stat -c %G:%a /etc/keld/server.properties)" = keld:640
 step start
 start
 keld topic create orders

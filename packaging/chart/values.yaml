@@ -40,6 +40,15 @@ users:
   # inter-node authentication. These users are created with the cluster. Add more later with
   # `keld apply` or kafka-configs. With users, Prometheus needs one of them to read metrics.
   secret: ""
+  # Without `tls.secret`, makes the controllers require node-password. Otherwise any pod that reaches
+  # port 9093 can change the cluster. Set it at installation: changing it needs a restart of all pods
+  # at once. With `tls.secret`, the controllers always require a certificate.
+  authenticateControllers: false
+
+# A NetworkPolicy that opens the controller port only to this cluster's pods, and every other port to
+# all. Policies add up, so leave it off if one of your own already selects these pods.
+networkPolicy:
+  enabled: false
 
 listeners:
   # For clients inside Kubernetes: SERVICE:9092.

@@ -70,6 +70,18 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
+{{- /* The security protocol of the controller listener. */ -}}
+{{- define "keld.controllerProtocol" -}}
+{{- if .Values.tls.secret -}}
+SSL
+{{- else if .Values.users.authenticateControllers -}}
+{{- $_ := required "users.authenticateControllers needs users.secret" .Values.users.secret -}}
+SASL_PLAINTEXT
+{{- else -}}
+PLAINTEXT
+{{- end -}}
+{{- end -}}
+
 {{- /* What commands within a pod connect with. */ -}}
 {{- define "keld.client" -}}
 {{- $protocol := include "keld.protocol" (dict "values" .Values "own" .Values.listeners.internal.protocol) -}}
@@ -96,7 +108,7 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 {{- $inSync := max 1 (sub $copies 1) | int -}}
 {{- $internal := include "keld.protocol" (dict "values" .Values "own" .Values.listeners.internal.protocol) -}}
 {{- $external := include "keld.protocol" (dict "values" .Values "own" .Values.listeners.external.protocol) -}}
-listener.security.protocol.map=INTERNAL:{{ $internal }},CONTROLLER:{{ if .Values.tls.secret }}SSL{{ else }}PLAINTEXT{{ end }},EXTERNAL:{{ $external }}
+listener.security.protocol.map=INTERNAL:{{ $internal }},CONTROLLER:{{ include "keld.controllerProtocol" . }},EXTERNAL:{{ $external }}
 inter.broker.listener.name=INTERNAL
 controller.listener.names=CONTROLLER
 controller.quorum.voters={{ include "keld.voters" . }}
@@ -126,6 +138,11 @@ listener.name.controller.ssl.client.auth=required
 {{- if .Values.users.secret }}
 sasl.enabled.mechanisms=SCRAM-SHA-512
 sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512
+{{- end }}
+{{- /* SCRAM would need the metadata that the quorum is about to create. */}}
+{{- if eq (include "keld.controllerProtocol" .) "SASL_PLAINTEXT" }}
+sasl.mechanism.controller.protocol=PLAIN
+listener.name.controller.sasl.enabled.mechanisms=PLAIN
 {{- end }}
 {{- range $name, $value := .Values.config }}
 {{ $name }}={{ include "keld.option" $value }}

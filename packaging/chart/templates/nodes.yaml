@@ -103,6 +103,13 @@ spec:
                 secretKeyRef:
                   name: {{ . }}
                   key: node-password
+            {{- if eq (include "keld.controllerProtocol" $top) "SASL_PLAINTEXT" }}
+            # Only nodes get an account at the controllers.
+            - name: KAFKA_LISTENER_NAME_CONTROLLER_PLAIN_SASL_JAAS_CONFIG
+              value: >-
+                org.apache.kafka.common.security.plain.PlainLoginModule required username="node"
+                password="$(KAFKA_INTER_BROKER_PASSWORD)" user_node="$(KAFKA_INTER_BROKER_PASSWORD)";
+            {{- end }}
             - name: KAFKA_CLIENT_USERS
               valueFrom:
                 secretKeyRef:
