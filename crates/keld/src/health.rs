@@ -71,7 +71,7 @@ pub(crate) async fn serve(
         option: "keld.http.listeners",
         routes: routes.merge(console(node, security).unwrap_or_default()),
     };
-    keld_http::serve(env, &node.config().http, site).await
+    keld_http::serve_on_node(env, &node.config().http, site, security).await
 }
 
 impl Monitoring {

@@ -73,7 +73,7 @@ pub(crate) async fn serve(node: &Node, env: &Env, security: &HttpSecurity) -> an
         option: "keld.connect.listeners",
         routes: routes(client, about, security.guard(Endpoint::Connect)),
     };
-    keld_http::serve(env, config, site).await?;
+    keld_http::serve_on_node(env, config, site, security).await?;
     Ok(())
 }
 

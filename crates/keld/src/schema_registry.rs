@@ -1,7 +1,7 @@
 //! Runs the schema registry in the node. It serves HTTP, stores schemas through this node's
 //! listener, and validates records for topics with `keld.schema.validation`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
@@ -10,8 +10,11 @@ use keld_client::Client;
 use keld_config::{HostPort, HttpConfig, HttpListener, NodeConfig};
 use keld_env::{BoxFuture, Env};
 use keld_http::Site;
-use keld_http::access::HttpSecurity;
-use keld_registry::{Registry, ServerInfo, ValidationError, ValidationSettings, routes};
+use keld_http::access::{Endpoint, HttpSecurity};
+use keld_registry::{
+    ApiRequest, Registry, ResponseBody, ServerInfo, ValidationError, ValidationSettings, routes,
+};
+use keld_types::Principal;
 
 use crate::internal_client::own_client;
 
@@ -31,19 +34,26 @@ struct LazyRegistry {
     env: Env,
     client: Client,
     about: ServerInfo,
+    security: HttpSecurity,
     started: OnceLock<Arc<Registry>>,
 }
 
 impl LazyRegistry {
     /// Creates the Schema Registry for `node` without starting it. Returns `None` on a node without
     /// the broker role.
-    fn of(node: &Node, env: &Env) -> Option<Self> {
+    fn of(node: &Node, env: &Env, security: &HttpSecurity) -> Option<Self> {
         let client = own_client(node, env, "keld-registry")?;
         let about = ServerInfo {
             cluster_id: node.cluster_id().to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        Some(Self { env: env.clone(), client, about, started: OnceLock::new() })
+        Some(Self {
+            env: env.clone(),
+            client,
+            about,
+            security: security.clone(),
+            started: OnceLock::new(),
+        })
     }
 
     fn get(&self) -> &Arc<Registry> {
@@ -71,6 +81,29 @@ impl SchemaProvider for LazyRegistry {
             registry.catch_up().await;
         })
     }
+
+    fn look_up(
+        &self,
+        path: Vec<String>,
+        principal: Principal,
+        host: IpAddr,
+    ) -> BoxFuture<(u16, String)> {
+        let registry = Arc::clone(self.get());
+        let caller = self.security.kafka_client(Endpoint::Registry, principal, host);
+        let mut request = ApiRequest { method: "GET".to_owned(), path, ..ApiRequest::default() };
+        // A schema may reference a version that was soft-deleted since.
+        if request.path.last().is_some_and(|version| version != "latest") {
+            request.query.insert("deleted".to_owned(), "true".to_owned());
+        }
+        Box::pin(async move {
+            registry.catch_up().await;
+            match registry.call_as(&request, Some(&caller)).await {
+                Ok(ResponseBody::Json(value)) => (200, value.to_string()),
+                Ok(ResponseBody::Text(_) | ResponseBody::Empty) => (500, String::new()),
+                Err(error) => (error.reason.status(), error.message),
+            }
+        })
+    }
 }
 
 /// Connects the Schema Registry to the broker's schema validation, starts it on every configured
@@ -84,7 +117,7 @@ pub(crate) async fn serve(
     security: &HttpSecurity,
     config: &HttpConfig,
 ) -> anyhow::Result<Vec<SocketAddr>> {
-    let lazy = LazyRegistry::of(node, env).map(Arc::new);
+    let lazy = LazyRegistry::of(node, env, security).map(Arc::new);
     if let Some(lazy) = &lazy {
         node.set_schema_provider(Arc::<LazyRegistry>::clone(lazy));
     }
@@ -97,5 +130,5 @@ pub(crate) async fn serve(
         option: "keld.registry.listeners",
         routes: routes(Arc::clone(lazy.get()), security),
     };
-    Ok(keld_http::serve(env, config, site).await?)
+    Ok(keld_http::serve_on_node(env, config, site, security).await?)
 }

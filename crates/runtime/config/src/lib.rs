@@ -23,6 +23,7 @@ mod layered_broker_config;
 mod link_credentials;
 mod listener;
 mod node;
+mod oauth_client;
 mod parsed_values;
 mod properties;
 mod remote_store;
@@ -67,7 +68,7 @@ pub use node::{
 pub use properties::{InvalidProperties, Properties};
 pub use remote_store::{RemoteBackend, RemoteCredentials, RemoteStoreOptions, S3RequestOptions};
 pub use removed_options::removed;
-pub use schema_validation::{SchemaValidation, SubjectNaming};
+pub use schema_validation::{SCHEMA_QUERY, SchemaValidation, SubjectNaming};
 pub use share_group::{ShareGroupConfig, ShareOffsetReset};
 pub use support_level::{Support, Warning};
 pub use synonyms::{broker_synonyms, group_synonym, topic_synonyms};

@@ -9,21 +9,29 @@ use std::collections::BTreeMap;
 use crate::cluster_link::{link_option, links_of};
 use crate::error::ConfigError;
 use crate::layered_broker_config::BrokerLayers;
+use crate::oauth_client::CLIENT_SECRET;
 
 type Options = BTreeMap<String, String>;
+
+const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// The cluster link options that make a broker read a file, each with the static broker option that
 /// must allow that file.
 const FILE_OPTIONS: [(&str, &str); 3] = [
-    ("sasl.oauthbearer.token.endpoint.url", "org.apache.kafka.sasl.oauthbearer.allowed.urls"),
+    (TOKEN_URL, "org.apache.kafka.sasl.oauthbearer.allowed.urls"),
     ("ssl.keystore.location", "keld.links.allowed.files"),
     ("ssl.truststore.location", "keld.links.allowed.files"),
 ];
 
 /// The cluster link options that hold credentials for the source cluster. DescribeConfigs never
 /// returns them.
-const CREDENTIALS: [&str; 4] =
-    ["sasl.jaas.config", "ssl.keystore.key", "ssl.keystore.password", "ssl.key.password"];
+const CREDENTIALS: [&str; 5] = [
+    "sasl.jaas.config",
+    "ssl.keystore.key",
+    "ssl.keystore.password",
+    "ssl.key.password",
+    CLIENT_SECRET,
+];
 
 /// The cluster link options that determine which server receives the link's credentials, and how
 /// they are protected in transit.
@@ -92,8 +100,11 @@ pub fn redirected_credential(
 }
 
 fn is_redirected(old: &Options, new: &Options) -> bool {
+    // A token endpoint receives the client secret.
+    let endpoint = value(new, TOKEN_URL).filter(|url| !url.starts_with("file:"));
+    let has_new_endpoint = endpoint.is_some() && endpoint != value(old, TOKEN_URL);
     // An empty value is a change too: it turns host name verification off.
-    DESTINATION.into_iter().any(|option| old.get(option) != new.get(option))
+    has_new_endpoint || DESTINATION.into_iter().any(|option| old.get(option) != new.get(option))
 }
 
 fn value<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
@@ -142,6 +153,9 @@ mod tests {
             changes.insert(&jaas, Some("another"));
             assert_eq!(redirected_credential(&stored, &changes), None);
         }
+        let url = link_option("w", TOKEN_URL);
+        let endpoint = BTreeMap::from([(url.as_str(), Some("https://id.example/token"))]);
+        assert_eq!(redirected_credential(&stored, &endpoint), Some(jaas));
         let pause = BTreeMap::from([("keld.link.w.paused", Some("true"))]);
         assert_eq!(redirected_credential(&stored, &pause), None);
     }

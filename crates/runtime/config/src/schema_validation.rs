@@ -2,6 +2,10 @@
 
 use crate::parsed_values::Parsed;
 
+/// The prefix of a DescribeConfigs key of the topic `_schemas` that asks a broker for one schema.
+/// The rest of the key is a Schema Registry path, as a JSON array of its segments.
+pub const SCHEMA_QUERY: &str = "keld.schema.get.";
+
 /// A topic's settings for validating produced records against the Schema Registry:
 /// `keld.schema.validation` and the subject name strategies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -43,7 +43,9 @@ fn reason(key: &str) -> Option<&'static str> {
         "providers" => "it configures Java's security providers, which Keld does not use",
         "renewal" => "Keld allows a renewed certificate to have a different DN and SANs",
         "kerberos" => "the Kerberos library renews tickets from the keytab by itself",
-        "logins" => "Keld reads the OAuth token from its file for each connection",
+        "logins" => {
+            "Keld gets OAuth tokens from a file or with a client secret, and renews them by itself"
+        }
         "eviction" => "cached indexes of remote segments are evicted by size, not by age",
         "interbroker" => "brokers reach __remote_log_metadata through the inter-broker listener",
         "endings" => "Keld resumes the request when the transaction completes, without polling",

@@ -9,6 +9,7 @@ use crate::definitions_parser::definitions_of;
 use crate::error::ConfigError;
 use crate::kerberos;
 use crate::listener::SecurityProtocol;
+use crate::oauth_client;
 use crate::parsed_values::Parsed;
 use crate::properties::Properties;
 
@@ -17,6 +18,8 @@ use crate::properties::Properties;
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 /// The option that names the JWT claim holding the user's groups.
 const GROUPS_CLAIM: &str = "keld.oauthbearer.groups.claim.name";
+/// The option that reads a string claim as one group, and rejects unknown groups.
+pub(crate) const STRICT_GROUPS: &str = "keld.oauthbearer.groups.strict";
 
 /// The option that lists the enabled TLS versions.
 pub(crate) const TLS_VERSIONS: &str = "ssl.enabled.protocols";
@@ -179,6 +182,9 @@ pub struct TokenOptions {
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the token claim that holds the user's groups.
     pub groups_claim: String,
+    /// `keld.oauthbearer.groups.strict`: whether a string is one group, and unknown groups are an
+    /// error.
+    pub has_strict_groups: bool,
     /// `sasl.oauthbearer.clock.skew.seconds`: the clock difference that is tolerated when a token's
     /// validity period is checked.
     pub clock_skew_seconds: i32,
@@ -261,11 +267,14 @@ impl ConnectionProtection {
         parsed: &Parsed,
     ) -> Self {
         let token_url = parsed.text_or_null("sasl.oauthbearer.token.endpoint.url");
+        let login = match mechanism.as_str() {
+            "OAUTHBEARER" => oauth_client::with_client_options(login, parsed),
+            _ => login.map(|login| kerberos::with_service_name(&mechanism, login, parsed)),
+        };
         Self {
             protocol,
             ssl: SslOptions::new(parsed),
-            login: login
-                .map(|login| Secret(kerberos::with_service_name(&mechanism, login, parsed))),
+            login: login.map(Secret),
             mechanism,
             token_url: token_url.map(str::to_owned),
         }
@@ -299,7 +308,7 @@ impl ListenerSecurityOptions {
         // Kafka's documentation puts the mechanism before the token options. That form wins.
         let token_options = own.iter().filter_map(|(name, value)| {
             let name = name.strip_prefix("oauthbearer.")?;
-            let is_own = [ALLOWED_URLS, GROUPS_CLAIM].contains(&name);
+            let is_own = [ALLOWED_URLS, GROUPS_CLAIM, STRICT_GROUPS].contains(&name);
             (is_own || name.starts_with("sasl.oauthbearer.")).then_some((name, &**value))
         });
         let both = both.chain(kerberos::prefixed_options(&own));
@@ -390,6 +399,7 @@ impl ListenerSecurityOptions {
                 any_audience: parsed.boolean("sasl.oauthbearer.allow.unverified.audience"),
                 user_claim: parsed.text("sasl.oauthbearer.sub.claim.name").to_owned(),
                 groups_claim: parsed.text(GROUPS_CLAIM).to_owned(),
+                has_strict_groups: parsed.boolean(STRICT_GROUPS),
                 clock_skew_seconds: parsed.int("sasl.oauthbearer.clock.skew.seconds"),
             },
         })
@@ -417,6 +427,7 @@ pub(crate) fn is_built_in(class: &str) -> bool {
     let known = [
         "OAuthBearerValidatorCallbackHandler",
         "OAuthBearerLoginCallbackHandler",
+        "ClientCredentialsJwtRetriever",
         "DefaultJwtRetriever",
         "DefaultJwtValidator",
         "BrokerJwtValidator",
@@ -444,7 +455,7 @@ pub fn is_store_option(name: &str) -> bool {
 pub(crate) fn is_protection(name: &str) -> bool {
     name.starts_with("ssl.")
         || name.starts_with("sasl.")
-        || ["connections.max.reauth.ms", ALLOWED_URLS, GROUPS_CLAIM].contains(&name)
+        || ["connections.max.reauth.ms", ALLOWED_URLS, GROUPS_CLAIM, STRICT_GROUPS].contains(&name)
 }
 
 #[cfg(test)]

@@ -27,8 +27,8 @@ pub use guard::{Guard, HttpSecurity};
 pub use identity::Identity;
 pub use keld_security::acl::{AclOperation, Action, ResourceType};
 pub use node_security_interface::{
-    AuthenticationError, AuthenticationMethods, Caller, Decision, SecurityBackend, SecurityEvent,
-    StoredPassword,
+    AuthenticationError, AuthenticationMethods, Caller, Decision, HttpChange, SecurityBackend,
+    SecurityEvent, StoredPassword,
 };
 pub use rejection::Rejection;
 pub use route_table::{Route, Rule, on_cluster, on_topic};

@@ -6,6 +6,8 @@ use std::sync::{Arc, OnceLock};
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
 
+use crate::connection_limits::Activity;
+
 /// The client end of an HTTP connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
@@ -13,11 +15,13 @@ pub struct Peer {
     /// The client's certificate in DER. It is set by the TLS handshake, which completes before the
     /// first request is read.
     certificate: Arc<OnceLock<Arc<[u8]>>>,
+    /// `None` unless a listener accepted the connection.
+    pub(crate) activity: Option<Arc<Activity>>,
 }
 
 impl Peer {
     pub(crate) fn new(address: IpAddr) -> Self {
-        Self { address: address.to_canonical(), certificate: Arc::default() }
+        Self { address: address.to_canonical(), certificate: Arc::default(), activity: None }
     }
 
     /// The client of a request. A request that did not come through [`serve`](crate::serve) has the

@@ -6,17 +6,20 @@
 pub mod access;
 mod body;
 mod connection_info;
+mod connection_limits;
 mod dry_run;
 mod listener;
 mod node_routes;
+mod request_tracking;
 mod responses;
 mod serve;
 mod url;
 
 pub use body::{BodyError, read_body};
 pub use connection_info::Peer;
+pub use connection_limits::ConnectionLimits;
 pub use dry_run::{DRY_RUN_UNSUPPORTED, InvalidDryRunFlag, is_dry_run, is_dry_run_flag};
 pub use node_routes::{METRICS_RULE, NODE_ROUTES, NodeRoute};
 pub use responses::{OPEN_METRICS_TYPE, readiness};
-pub use serve::{ListenError, Site, serve};
+pub use serve::{ListenError, Site, serve, serve_on_node};
 pub use url::{pairs, unescaped};

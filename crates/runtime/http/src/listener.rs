@@ -2,12 +2,14 @@
 //!
 //! Connections are rejected while too many file descriptors are in use. The descriptor number shows
 //! this, because the OS assigns the lowest free one. Each connection runs its own TLS handshake, so
-//! a slow handshake does not block the accept loop.
+//! a slow handshake does not block the accept loop, and enforces its own timeouts.
 
+use crate::access::HttpSecurity;
 use crate::connection_info::Peer;
+use crate::connection_limits::{Activity, ConnectionSlot};
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
-use keld_env::{BoxFuture, Clock, Stream};
+use keld_env::{BoxFuture, Clock, Monotonic, Stream};
 use keld_transport::timer;
 use keld_transport::tls::TlsAcceptor;
 use std::fmt;
@@ -25,6 +27,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The first bytes of an HTTP/2 connection.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2";
+
 /// An axum listener that rejects new connections when the process is close to its file descriptor
 /// limit.
 #[derive(Debug)]
@@ -35,10 +40,26 @@ pub(crate) struct ReservingListener {
     /// Connections that get this file descriptor number or a higher one are rejected, to keep some
     /// descriptors free.
     pub(crate) descriptors_max: usize,
+    /// The maximum number of HTTP connections, whatever the configured limits are.
+    pub(crate) connections_max: usize,
+    pub(crate) security: HttpSecurity,
 }
 
 /// An accepted connection that implements Tokio's I/O traits for axum.
-pub(crate) enum Connection {
+pub(crate) struct Connection {
+    socket: Socket,
+    clock: Arc<dyn Clock>,
+    activity: Arc<Activity>,
+    /// Whether the client speaks HTTP/2. `None` until it has sent something.
+    is_http2: Option<bool>,
+    /// The time since which the client has accepted no bytes of a response.
+    blocked_since: Option<Monotonic>,
+    /// The time of the next check of the timeouts, and the timer for it.
+    timer: Option<(Monotonic, BoxFuture<()>)>,
+    _slot: ConnectionSlot,
+}
+
+enum Socket {
     /// The TLS handshake is pending. The first read or write drives it.
     Handshaking(BoxFuture<io::Result<Box<dyn Stream>>>),
     Open(Box<dyn Stream>),
@@ -51,6 +72,32 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
+    /// Called while the socket is not ready. Completes with an error once the connection has timed
+    /// out or been evicted.
+    fn poll_expired<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+        let limits = self.activity.limits;
+        loop {
+            let now = self.clock.monotonic();
+            let unread = self.blocked_since.zip(limits.idle_timeout).map(|(at, time)| at + time);
+            // The end of a request sets a deadline without a poll, so check at intervals too.
+            let interval = Some(now + limits.receive_timeout);
+            let deadlines = [self.activity.deadline(context.waker()), unread, interval];
+            let due = deadlines.into_iter().flatten().min().unwrap_or(now);
+            if due <= now {
+                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+            }
+
+            let (_, timer) = match &mut self.timer {
+                Some(running) if running.0 <= due => running,
+                other => other.insert((due, self.clock.sleep_until(due))),
+            };
+            ready!(timer.as_mut().poll(context));
+            self.timer = None;
+        }
+    }
+}
+
+impl Socket {
     fn new(stream: Box<dyn Stream>, peer: &Peer, listener: &ReservingListener) -> Self {
         let Some(tls) = listener.tls.clone() else { return Self::Open(stream) };
         let (clock, peer) = (Arc::clone(&listener.clock), peer.clone());
@@ -83,6 +130,32 @@ impl Connection {
     }
 }
 
+impl ReservingListener {
+    /// Applies the limits to a new connection. Returns `None` if it is rejected.
+    fn admit(&self, stream: Box<dyn Stream>, mut peer: Peer) -> Option<(Connection, Peer)> {
+        if stream.descriptor_number().is_some_and(|number| number >= self.descriptors_max) {
+            return None;
+        }
+
+        let mut limits = self.security.connection_limits(peer.address());
+        limits.total_max = limits.total_max.min(self.connections_max);
+        let activity = Activity::new(limits, self.clock.monotonic());
+        let slot = self.security.connections.admit(peer.address(), &activity)?;
+
+        peer.activity = Some(Arc::clone(&activity));
+        let connection = Connection {
+            socket: Socket::new(stream, &peer, self),
+            clock: Arc::clone(&self.clock),
+            activity,
+            is_http2: None,
+            blocked_since: None,
+            timer: None,
+            _slot: slot,
+        };
+        Some((connection, peer))
+    }
+}
+
 impl Listener for ReservingListener {
     type Io = Connection;
     type Addr = Peer;
@@ -91,12 +164,10 @@ impl Listener for ReservingListener {
         loop {
             match poll_fn(|context| self.listener.poll_accept(context)).await {
                 Ok((stream, peer)) => {
-                    let number = stream.descriptor_number();
-                    if number.is_none_or(|number| number < self.descriptors_max) {
-                        let peer = Peer::new(peer.ip());
-                        return (Connection::new(stream, &peer, self), peer);
+                    if let Some(accepted) = self.admit(stream, Peer::new(peer.ip())) {
+                        return accepted;
                     }
-                    tracing::debug!(%peer, "rejected an HTTP connection: too few file descriptors are free");
+                    tracing::debug!(%peer, "rejected an HTTP connection: too many are open");
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot accept an HTTP connection");
@@ -123,8 +194,19 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let stream = ready!(self.poll_open(context))?;
-        let read = ready!(stream.poll_read(context, buffer.initialize_unfilled()))?;
+        if self.activity.is_evicted() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        let Poll::Ready(stream) = self.socket.poll_open(context)? else {
+            return self.poll_expired(context);
+        };
+        let room = buffer.initialize_unfilled();
+        let Poll::Ready(read) = stream.poll_read(context, room)? else {
+            return self.poll_expired(context);
+        };
+
+        let is_http2 = *self.is_http2.get_or_insert_with(|| room.starts_with(HTTP2_PREFACE));
+        self.activity.received(self.clock.monotonic(), is_http2);
         buffer.advance(read);
         Poll::Ready(Ok(()))
     }
@@ -144,7 +226,15 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_open(context))?.poll_write(context, slices)
+        let written = ready!(self.socket.poll_open(context))?.poll_write(context, slices);
+        if written.is_ready() {
+            self.blocked_since = None;
+            return written;
+        }
+
+        let now = self.clock.monotonic();
+        self.blocked_since.get_or_insert(now);
+        self.poll_expired(context)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -157,9 +247,9 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut *self {
-            Self::Open(stream) => stream.poll_shutdown(context),
-            Self::Handshaking(_) => Poll::Ready(Ok(())),
+        match &mut self.socket {
+            Socket::Open(stream) => stream.poll_shutdown(context),
+            Socket::Handshaking(_) => Poll::Ready(Ok(())),
         }
     }
 }

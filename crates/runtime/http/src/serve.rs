@@ -1,8 +1,11 @@
 //! Serves routes on the configured HTTP listeners.
 
+use crate::access::HttpSecurity;
 use crate::connection_info::Peer;
 use crate::listener::ReservingListener;
+use crate::request_tracking::track;
 use axum::http::uri::Scheme;
+use axum::middleware::from_fn_with_state;
 use axum::{Extension, Router};
 use keld_config::{HttpConfig, HttpListener};
 use keld_env::{Address, Env};
@@ -15,6 +18,10 @@ use std::sync::Arc;
 /// listeners reject connections that would use the last 1/32. Kafka listeners keep a larger
 /// reserve, so HTTP stays reachable when Kafka clients use up their share.
 const RESERVED_PART: usize = 32;
+
+/// The reciprocal of the fraction of file descriptors that HTTP connections may use, so that Kafka
+/// clients can connect however many HTTP clients there are.
+const HTTP_PART: usize = 2;
 
 /// Size of the listen backlog.
 const BACKLOG: u32 = 1024;
@@ -50,6 +57,16 @@ pub async fn serve(
     config: &HttpConfig,
     site: Site,
 ) -> Result<Vec<SocketAddr>, ListenError> {
+    serve_on_node(env, config, site, &HttpSecurity::unsecured(env)).await
+}
+
+/// Like [`serve`], within the connection limits that all HTTP listeners of a node share.
+pub async fn serve_on_node(
+    env: &Env,
+    config: &HttpConfig,
+    site: Site,
+    security: &HttpSecurity,
+) -> Result<Vec<SocketAddr>, ListenError> {
     let Site { name, option, routes } = site;
     let descriptors = env.disk.open_files_max();
     let descriptors_max = descriptors - descriptors / RESERVED_PART;
@@ -69,9 +86,16 @@ pub async fn serve(
         listening.push(listener.local_address());
         let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let tls = tls.map(Arc::new);
-        let listener =
-            ReservingListener { tls, listener, clock: Arc::clone(&env.clock), descriptors_max };
+        let listener = ReservingListener {
+            tls,
+            listener,
+            clock: Arc::clone(&env.clock),
+            descriptors_max,
+            connections_max: descriptors / HTTP_PART,
+            security: security.clone(),
+        };
         let routes = routes.clone().layer(Extension(scheme));
+        let routes = routes.layer(from_fn_with_state(Arc::clone(&env.clock), track));
         let routes = routes.into_make_service_with_connect_info::<Peer>();
         let serving = async move {
             if let Err(error) = axum::serve(listener, routes).await {

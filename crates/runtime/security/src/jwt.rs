@@ -29,6 +29,9 @@ pub struct JwtValidationConfig {
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the claim that holds the user's groups.
     pub groups_claim: String,
+    /// `keld.oauthbearer.groups.strict`: whether a string claim is one group instead of a
+    /// space-separated list, and a token that does not show its groups is rejected.
+    pub has_strict_groups: bool,
     /// `sasl.oauthbearer.clock.skew.seconds` converted to milliseconds: the clock difference that
     /// is tolerated when a JWT's validity period is checked.
     pub clock_skew_ms: i64,
@@ -89,7 +92,7 @@ pub enum InvalidToken {
     /// The JWT has expired: the time in its `exp` claim has passed.
     #[error("the token has expired")]
     Expired,
-    /// The JWT is not valid yet: the time in its `nbf` or `iat` claim is in the future.
+    /// The JWT is not valid yet: the time in its `nbf` claim is in the future.
     #[error("the token is not valid yet")]
     NotValidYet,
     /// The JWT's `iss` claim differs from the expected issuer.
@@ -111,6 +114,12 @@ pub enum InvalidToken {
     /// The JWT claim that should hold the user name is missing or blank. Holds the claim's name.
     #[error("the token has no `{0}` claim with a user name")]
     NoUser(String),
+    /// The user name is an email address that the provider has not verified.
+    #[error("the user's email address is not verified (`email_verified`)")]
+    UnverifiedEmail,
+    /// The groups claim is malformed, or refers to another service. Holds the claim's name.
+    #[error("the token does not list the user's groups in `{0}`; make the provider include them")]
+    UnknownGroups(String),
 }
 
 /// An identity provider's public keys (JWKS).
@@ -160,6 +169,11 @@ impl JsonWebKeySet {
         Ok(Self(known))
     }
 
+    /// Whether the set has no key, and so rejects every token.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether the JWT `token` names a signing key (`kid`) that is missing from this key set.
     pub fn lacks_key_of(&self, token: &str) -> bool {
         let id = Header::of(token).ok().and_then(|header| header.kid);
@@ -173,6 +187,18 @@ impl JsonWebKeySet {
         rules: &JwtValidationConfig,
         now_ms: i64,
     ) -> Result<TokenOwner, InvalidToken> {
+        self.check_with_user_info(token, None, rules, now_ms)
+    }
+
+    /// Like [`Self::check`], but takes the user name and the groups from `user_info` if the token
+    /// lacks them. The caller must have verified that `user_info` describes the token's subject.
+    pub fn check_with_user_info(
+        &self,
+        token: &str,
+        user_info: Option<&Value>,
+        rules: &JwtValidationConfig,
+        now_ms: i64,
+    ) -> Result<TokenOwner, InvalidToken> {
         let header = Header::of(token)?;
         let (signed, signature) =
             token.rsplit_once('.').ok_or(InvalidToken::Missing("signature"))?;
@@ -181,7 +207,17 @@ impl JsonWebKeySet {
         self.check_signature(&header, signed.as_bytes(), &signature)?;
         let claims: Value =
             insecure_decode_claims(token).map_err(|_| InvalidToken::Malformed("payload"))?;
-        check_claims(&claims, rules, now_ms)
+        let until_ms = check_claims(&claims, rules, now_ms)?;
+
+        let source_of = |name: &str| {
+            let is_only_there =
+                |info: &&Value| claim(&claims, name).is_none() && claim(info, name).is_some();
+            user_info.filter(is_only_there).unwrap_or(&claims)
+        };
+        let user = user(source_of(&rules.user_claim), &rules.user_claim)?;
+        let name = &rules.groups_claim;
+        let groups = groups(source_of(name), name, rules.has_strict_groups)?;
+        Ok(TokenOwner { user, groups, until_ms })
     }
 
     fn check_signature(
@@ -221,11 +257,12 @@ impl Header {
     }
 }
 
+/// Checks a token's validity period, issuer and audience, and returns its expiry.
 fn check_claims(
     claims: &Value,
     rules: &JwtValidationConfig,
     now_ms: i64,
-) -> Result<TokenOwner, InvalidToken> {
+) -> Result<i64, InvalidToken> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let time_ms = |name: &str| {
         let seconds = claims.get(name)?;
@@ -236,9 +273,9 @@ fn check_claims(
     if until_ms.saturating_add(rules.clock_skew_ms) <= now_ms {
         return Err(InvalidToken::Expired);
     }
-    let issued_ms = time_ms("iat").ok_or(InvalidToken::Missing("`iat` claim"))?;
-    let begins_ms = time_ms("nbf").unwrap_or(issued_ms).max(issued_ms);
-    if begins_ms.saturating_sub(rules.clock_skew_ms) > now_ms {
+    // As in Kafka, `iat` is required but may be ahead: only `nbf` delays a token.
+    time_ms("iat").ok_or(InvalidToken::Missing("`iat` claim"))?;
+    if time_ms("nbf").is_some_and(|from_ms| from_ms.saturating_sub(rules.clock_skew_ms) > now_ms) {
         return Err(InvalidToken::NotValidYet);
     }
     let issuer = text("iss").unwrap_or_default();
@@ -255,21 +292,57 @@ fn check_claims(
         let found = audiences.into_iter().map(str::to_owned).collect();
         return Err(InvalidToken::Audience { found, expected: rules.audiences.clone() });
     }
-    let user = text(&rules.user_claim).map(str::trim).filter(|user| !user.is_empty());
-    let user = user.ok_or_else(|| InvalidToken::NoUser(rules.user_claim.clone()))?;
-    Ok(TokenOwner { user: user.to_owned(), groups: groups(claims, &rules.groups_claim), until_ms })
+    Ok(until_ms)
 }
 
-/// Reads a user's groups from the JWT claim named `claim`, which holds an array or a
-/// space-separated string. `claim` may be a nested path such as `realm_access.roles`.
-fn groups(claims: &Value, claim: &str) -> Vec<String> {
-    let inner = || claim.split('.').try_fold(claims, |claims, name| claims.get(name));
-    match claims.get(claim).or_else(inner) {
-        Some(Value::String(names)) => names.split_whitespace().map(str::to_owned).collect(),
-        Some(Value::Array(names)) => {
-            names.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+/// Whether `token` has the claim `name`. The token is not validated.
+pub fn has_claim(token: &str, name: &str) -> bool {
+    insecure_decode_claims::<Value>(token).is_ok_and(|claims| claim(&claims, name).is_some())
+}
+
+/// The expiry that `token` states, in Unix milliseconds. The token is not validated.
+pub fn stated_expiry_ms(token: &str) -> Option<i64> {
+    insecure_decode_claims::<Value>(token).ok()?.get("exp")?.as_i64()?.checked_mul(1000)
+}
+
+/// Finds a claim that is not null. `name` may be a nested path such as `realm_access.roles`.
+fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    let inner = || name.split('.').try_fold(claims, |claims, name| claims.get(name));
+    claims.get(name).or_else(inner).filter(|value| !value.is_null())
+}
+
+fn user(claims: &Value, name: &str) -> Result<String, InvalidToken> {
+    let user = claims.get(name).and_then(Value::as_str).map(str::trim);
+    let user = user.filter(|user| !user.is_empty());
+    let user = user.ok_or_else(|| InvalidToken::NoUser(name.to_owned()))?;
+
+    // Some providers send the flag as a string. Those that manage all addresses omit it.
+    let is_unverified = |flag: &Value| *flag == false || *flag == "false";
+    if name == "email" && claims.get("email_verified").is_some_and(is_unverified) {
+        return Err(InvalidToken::UnverifiedEmail);
+    }
+    Ok(user.to_owned())
+}
+
+/// Reads a user's groups from the claim `name`, which holds an array or a string.
+fn groups(claims: &Value, name: &str, is_strict: bool) -> Result<Vec<String>, InvalidToken> {
+    // A scope is a space-separated list by definition (RFC 6749, section 3.3).
+    let is_list = !is_strict || ["scope", "scp"].contains(&name);
+    // Providers replace a long list with a reference (OpenID Connect Core, section 5.6.2).
+    let is_elsewhere = claims["_claim_names"].get(name).is_some()
+        || (name == "groups" && claims.get("hasgroups").is_some());
+    match claim(claims, name) {
+        Some(Value::String(names)) if is_list => {
+            Ok(names.split_whitespace().map(str::to_owned).collect())
         }
-        _none => Vec::new(),
+        Some(Value::String(one)) => Ok(Vec::from_iter((!one.is_empty()).then(|| one.clone()))),
+        Some(Value::Array(names)) if !is_strict || names.iter().all(Value::is_string) => {
+            Ok(names.iter().filter_map(Value::as_str).map(str::to_owned).collect())
+        }
+        found if is_strict && (found.is_some() || is_elsewhere) => {
+            Err(InvalidToken::UnknownGroups(name.to_owned()))
+        }
+        _none => Ok(Vec::new()),
     }
 }
 

@@ -197,10 +197,19 @@ impl CredentialSource {
 }
 
 /// Checks that a cluster link's `sasl.jaas.config` uses only the Kerberos keytabs and ticket caches
-/// in the comma-separated list `allowed_files`. A JAAS entry that is invalid or not for Kerberos
-/// passes the check, because it reads no file.
+/// in the comma-separated list `allowed_files`. The same applies to the stores with which it connects
+/// to an OAuth token endpoint. Any other JAAS entry passes the check, because it reads no file.
 pub fn check_link_login(jaas: &str, allowed_files: &str) -> Result<(), ForbiddenLinkLogin> {
-    let login = Login::parse(jaas).ok().and_then(|login| KerberosLogin::new(&login).ok());
+    let is_listed = |file: &str| allowed_files.split(',').any(|allowed| allowed.trim() == file);
+    let login = Login::parse(jaas).ok();
+    let of_client = login.iter().filter(|login| login.option("clientId").is_some());
+    for (name, file) in of_client.flat_map(Login::options) {
+        if name.starts_with("ssl.") && name.ends_with(".location") && !is_listed(file) {
+            return Err(ForbiddenLinkLogin::UnlistedFile(file.to_owned()));
+        }
+    }
+
+    let login = login.and_then(|login| KerberosLogin::new(&login).ok());
     for source in login.into_iter().flat_map(|login| login.sources) {
         let file = match source {
             CredentialSource::TicketCache { name, .. } => {
@@ -208,7 +217,7 @@ pub fn check_link_login(jaas: &str, allowed_files: &str) -> Result<(), Forbidden
             }
             CredentialSource::Keytab(keytab) => keytab.path,
         };
-        if file.is_empty() || !allowed_files.split(',').any(|allowed| allowed.trim() == file) {
+        if file.is_empty() || !is_listed(&file) {
             return Err(ForbiddenLinkLogin::UnlistedFile(file));
         }
     }
@@ -277,6 +286,8 @@ mod tests {
         for path in ["/node.keytab", "/link.keytab/../node.keytab"] {
             assert_eq!(check(&keytab(path)), Err(ForbiddenLinkLogin::UnlistedFile(path.into())));
         }
+        let oauth = "OAuthBearerLoginModule required clientId=a ssl.keystore.location=\"/a.pem\";";
+        assert!(check_link_login(oauth, "").is_err() && check_link_login(oauth, "/a.pem").is_ok());
         let both = format!("{} useTicketCache=true", keytab("/link.keytab"));
         assert_eq!(check(&both), Err(ForbiddenLinkLogin::DefaultTicketCache));
         for cache in ["KCM:", "file:"] {

@@ -97,13 +97,18 @@ fn request(impersonation: &Impersonation) -> io::Result<ApiVersionsRequest> {
     let strings = [id.as_str(), principal.kind(), principal.name()].into_iter().chain(groups);
     let mut field = Encoder::new();
     field.strings(&strings.map(Str::from).collect::<Vec<_>>(), true, FIELD).map_err(invalid)?;
+    Ok(tagged_request(TAG, field.finish_bytes().map_err(invalid)?))
+}
+
+/// An ApiVersions request with one of Keld's own tagged fields.
+pub(crate) fn tagged_request(tag: u32, field: Bytes) -> ApiVersionsRequest {
     let mut request = ApiVersionsRequest {
         client_software_name: Str::from_static("keld"),
         client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
         ..ApiVersionsRequest::default()
     };
-    request.unknown_tagged_fields.insert(TAG, field.finish_bytes().map_err(invalid)?);
-    Ok(request)
+    request.unknown_tagged_fields.insert(tag, field);
+    request
 }
 
 fn require_confirmation(response: &ApiVersionsResponse) -> io::Result<()> {
@@ -119,7 +124,8 @@ fn require_confirmation(response: &ApiVersionsResponse) -> io::Result<()> {
     Err(Refused::Login { code, message: message.to_owned() }.into_error())
 }
 
-async fn exchange(
+/// Sends `request` on a new connection and reads its response.
+pub(crate) async fn exchange(
     stream: &mut dyn Stream,
     request: ApiVersionsRequest,
 ) -> io::Result<ApiVersionsResponse> {

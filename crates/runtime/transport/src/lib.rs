@@ -9,6 +9,7 @@
 //!
 //! Retries and the choice of node are left to the caller.
 
+pub mod caller_address;
 mod connection;
 pub mod https;
 pub mod impersonation;
@@ -20,6 +21,7 @@ mod sasl;
 mod secure_network;
 pub mod timer;
 pub mod tls;
+mod token_endpoint;
 
 pub use keld_wire::FrameError;
 
@@ -28,3 +30,4 @@ pub use kerberos::KerberosService;
 pub use peer_client::{Peer, PeerError};
 pub use read_buffer::ReadBuffer;
 pub use secure_network::{protected, protected_later, rejecting};
+pub use token_endpoint::provider_tls;

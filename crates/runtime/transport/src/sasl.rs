@@ -7,6 +7,7 @@
 use crate::kerberos::KerberosClient;
 use crate::read_buffer::ReadBuffer;
 use crate::tls::{InvalidSecurityConfig, Refused};
+use crate::token_endpoint::TokenEndpoint;
 use bytes::Bytes;
 use keld_config::{ConnectionProtection, Secret};
 use keld_env::{Env, File, Monotonic, Stream, Tuning};
@@ -43,6 +44,8 @@ pub(crate) struct SaslClient {
     env: Env,
     mechanism: Mechanism,
     source: Source,
+    /// The SASL extensions of an OAUTHBEARER client (KIP-342), encoded for its first message.
+    extensions: String,
 }
 
 #[derive(Debug)]
@@ -50,6 +53,7 @@ enum Source {
     Known(ClientCredentials),
     /// An OAuth token file, read again for each connection.
     TokenFile(PathBuf),
+    TokenEndpoint(Box<TokenEndpoint>),
     Kerberos(KerberosClient),
 }
 
@@ -97,9 +101,12 @@ impl SaslClient {
                 let url = options.token_url.as_deref().unwrap_or_default();
                 match url.strip_prefix("file://") {
                     Some(path) => Source::TokenFile(PathBuf::from(path)),
+                    None if url.starts_with("https://") || url.starts_with("http://") => {
+                        Source::TokenEndpoint(Box::new(TokenEndpoint::new(env, url, &login)?))
+                    }
                     None => {
                         return invalid(format!(
-                            "sasl.oauthbearer.token.endpoint.url={url}: only token files are supported, such as file:///run/token"
+                            "sasl.oauthbearer.token.endpoint.url={url}: expected the provider's https:// URL, or a token file such as file:///run/token"
                         ));
                     }
                 }
@@ -115,7 +122,11 @@ impl SaslClient {
                 return invalid(format!("{text} sasl.mechanism={name}"));
             }
         };
-        Ok(Self { env: env.clone(), mechanism, source })
+        let extensions = login.options().filter_map(|(name, value)| {
+            Some(format!("{}={value}\x01", name.strip_prefix("extension_")?))
+        });
+        let extensions = extensions.filter(|_| mechanism == Mechanism::OAuthBearer).collect();
+        Ok(Self { env: env.clone(), mechanism, source, extensions })
     }
 
     /// Starts SASL authentication with the broker at `host`. Returns the client's state and the
@@ -124,13 +135,19 @@ impl SaslClient {
         let login = match &self.source {
             Source::Known(login) => login.clone(),
             Source::TokenFile(path) => self.read_token(path.clone()).await?,
+            Source::TokenEndpoint(endpoint) => {
+                ClientCredentials::OAuthBearer { token: endpoint.token().await? }
+            }
             Source::Kerberos(client) => {
                 let (exchange, message) = client.begin(host).await?;
                 return Ok((Exchange::Kerberos(exchange), message));
             }
         };
         let nonce = format!("{}{}", self.env.random.uuid(), self.env.random.uuid());
-        let (exchange, message) = ClientExchange::begin(login, &nonce);
+        let (exchange, mut message) = ClientExchange::begin(login, &nonce);
+        // Extensions precede the separator that ends the message.
+        let end = message.split_off(message.len().saturating_sub(1));
+        message.extend(self.extensions.bytes().chain(end));
         Ok((Exchange::Secret(exchange), message))
     }
 
@@ -182,6 +199,9 @@ impl SaslClient {
             };
             let answer = line.ask(request, AUTHENTICATE_VERSION).await?;
             if answer.error_code != ErrorCode::NONE {
+                if let Source::TokenEndpoint(endpoint) = &self.source {
+                    endpoint.renew().await;
+                }
                 let message = answer.error_message.map(|text| text.as_str().to_owned());
                 let message = message.unwrap_or_else(|| answer.error_code.to_string());
                 return Err(Refused::Login { code: answer.error_code, message }.into_error());

@@ -44,6 +44,7 @@
 
 mod admin;
 mod assignor;
+mod broker_registry;
 mod builder;
 mod client;
 mod config;

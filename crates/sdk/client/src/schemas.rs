@@ -1,5 +1,6 @@
 //! Schema lookup that reads the `_schemas` topic directly, without a running Schema Registry.
-//! A client that has an [`ExternalRegistry`] asks that instead.
+//! A client that has an [`ExternalRegistry`] asks that instead, and one that may not read the topic
+//! asks a broker for each schema.
 //!
 //! Values use this wire format:
 //!
@@ -19,6 +20,7 @@ use keld_schemas::{Format, Reference, Schema};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
+use crate::broker_registry::BrokerRegistry;
 use crate::external_registry::{ExternalRegistry, RegistryCallError, fetch};
 use crate::{Client, ClientError, SharedLog};
 
@@ -49,6 +51,7 @@ type Versions = BTreeMap<(String, i64), Value>;
 /// A cache of the schemas in the registry's default context, read from the `_schemas` topic.
 #[derive(Debug)]
 pub struct Schemas {
+    client: Client,
     log: SharedLog,
     next: Offset,
     versions: Versions,
@@ -67,6 +70,7 @@ impl Schemas {
         let partition = TopicPartition::new(TopicName::new("_schemas"), PartitionIndex::new(0));
         let log = SharedLog::new(client, partition);
         Self {
+            client: client.clone(),
             log,
             next: Offset::ZERO,
             versions: BTreeMap::new(),
@@ -83,12 +87,19 @@ impl Schemas {
             self.external_latest.clear();
             return Ok(());
         }
-        let end = match self.log.end().await {
-            Ok(end) => end,
+        match self.read_topic().await {
+            Err(error) if error.is_topic_denied() => {
+                self.external = Some(Arc::new(BrokerRegistry(self.client.clone())));
+                Ok(())
+            }
             // The topic does not exist until a registry has been used.
-            Err(ClientError::Topic { .. }) => return Ok(()),
-            Err(error) => return Err(error),
-        };
+            Err(ClientError::Topic { .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn read_topic(&mut self) -> Result<(), ClientError> {
+        let end = self.log.end().await?;
         while self.next < end {
             let read = self.log.read(self.next, Duration::ZERO).await?;
             self.next = read.next;
@@ -115,15 +126,15 @@ impl Schemas {
         if let Some(schema) = self.parsed.get(&id) {
             return Ok(Arc::clone(schema));
         }
+        let is_known = |value: &Value| value["id"] == id;
+        if self.external.is_none() && !self.versions.values().any(is_known) {
+            self.catch_up().await?;
+        }
         if let Some(registry) = self.external.clone() {
             let record = self.fetch_with_references(&*registry, id).await?;
             let schema = Arc::new(self.parse(&record)?);
             self.parsed.insert(id, Arc::clone(&schema));
             return Ok(schema);
-        }
-        let is_known = |value: &Value| value["id"] == id;
-        if !self.versions.values().any(is_known) {
-            self.catch_up().await?;
         }
         // Schema IDs are scoped by context, so skip the other contexts.
         let mut own = self.versions.iter().filter(|((subject, _), _)| !subject.starts_with(":."));
@@ -136,6 +147,9 @@ impl Schemas {
 
     /// Returns the schema ID of the latest cached version of `subject`, or `None` if there is none.
     pub async fn latest(&mut self, subject: &str) -> Result<Option<i64>, SchemaFault> {
+        if self.external.is_none() && self.next == Offset::ZERO {
+            self.catch_up().await?;
+        }
         if let Some(registry) = self.external.clone() {
             if !self.external_latest.contains_key(subject) {
                 let path = ["subjects", subject, "versions", "latest"];
@@ -144,9 +158,6 @@ impl Schemas {
                 self.external_latest.extend(id.map(|id| (subject.to_owned(), id)));
             }
             return Ok(self.external_latest.get(subject).copied());
-        }
-        if self.next == Offset::ZERO {
-            self.catch_up().await?;
         }
         let of_subject =
             self.versions.range((subject.to_owned(), 0)..=(subject.to_owned(), i64::MAX));

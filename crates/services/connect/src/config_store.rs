@@ -62,6 +62,7 @@ impl PipeStore {
     pub async fn catch_up(&mut self, mut wait: Duration) -> Result<bool, ClientError> {
         loop {
             let read = match self.log.read(self.next, wait).await {
+                Err(error) if error.is_topic_denied() => return Err(error),
                 // No pipe has been created yet.
                 Err(ClientError::Topic { .. }) => {
                     (self.state, self.next) = (State::default(), Offset::ZERO);

@@ -62,6 +62,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct RequestGuard {
     ctx: SourceContext,
+    security: HttpSecurity,
     access: Guard,
     bytes_max: usize,
     bodies: Semaphore,
@@ -74,7 +75,7 @@ impl RequestGuard {
         let security = ctx.place.http_security.clone();
         let security = security.unwrap_or_else(|| HttpSecurity::unsecured(&ctx.place.env));
         let access = security.guard(Endpoint::Sources).with_origins(origins);
-        Arc::new(Self { ctx, access, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
+        Arc::new(Self { ctx, security, access, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
     }
 
     pub(crate) fn ctx(&self) -> &SourceContext {
@@ -284,7 +285,7 @@ async fn listen(guard: &RequestGuard, routes: Router) -> Result<(), String> {
     }
     let config = HttpConfig { listeners, explicit: true };
     let site = Site { name: "a pipe's source", option: "source.listen", routes };
-    let at = keld_http::serve(&ctx.place.env, &config, site).await;
+    let at = keld_http::serve_on_node(&ctx.place.env, &config, site, &guard.security).await;
     let at = at.map_err(|error| error.to_string())?;
     ctx.report.listens(at.iter().map(ToString::to_string).collect());
     Ok(())

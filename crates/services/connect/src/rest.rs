@@ -31,7 +31,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use keld_client::Client;
-use keld_http::access::{AclOperation, Guard, Identity, Route, Rule, on_cluster};
+use keld_http::access::{AclOperation, Guard, HttpChange, Identity, Route, Rule, on_cluster};
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, read_body, unescaped};
 use keld_pipes::{Change, OWNER_SETTING, Owner, Pipe, PipeDirection, Requester};
 use serde_json::{Value, json};
@@ -97,17 +97,32 @@ async fn serve(
     };
     let requester = (about.has_authorizer && caller.is_restricted()).then(|| requester(&caller));
     let editor = PipeEditor::new(client, requester);
+    let mut name = parameters.first().map(|name| (*name).to_owned());
     let call = async {
         let body = checked_body(&head, route.handler, body).await?;
         let query = head.uri.query().unwrap_or_default();
         let call = Call { about, parameters: &parameters, query, body };
+        if route.handler == Handler::Create {
+            name = call.json()?["name"].as_str().map(str::to_owned);
+        }
         handle(route.handler, &call, editor).await
     };
-    match call.await {
+    let response = match call.await {
         Ok((status, Value::Null)) => status.into_response(),
         Ok((status, body)) => answer(status, &body),
         Err(error) => error_response(error),
+    };
+
+    if route.is_change() {
+        caller.record_change(HttpChange {
+            method: route.method,
+            path: head.uri.path(),
+            resource_type: "PIPE",
+            resource: name.as_deref().unwrap_or_default(),
+            status: response.status().as_u16(),
+        });
     }
+    response
 }
 
 fn error_response(RestError(status, message): RestError) -> Response {

@@ -18,7 +18,7 @@ mod rules;
 mod tags;
 
 pub(crate) use compatibility::compare;
-pub(crate) use routes::{api_routes, rule_of};
+pub(crate) use routes::{api_routes, changed_resource, rule_of};
 
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::Record;

@@ -1,6 +1,6 @@
 //! The Schema Registry's HTTP handlers.
 
-use crate::api::{ApiRequest, ResponseBody, api_routes, rule_of};
+use crate::api::{ApiRequest, ResponseBody, api_routes, changed_resource, rule_of};
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::service::Registry;
 use axum::Router;
@@ -10,7 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use keld_http::access::{Endpoint, Guard, HttpSecurity, Rejection, Route, Rule};
+use keld_http::access::{Endpoint, Guard, HttpChange, HttpSecurity, Rejection, Route, Rule};
 use keld_http::{
     BodyError, DRY_RUN_UNSUPPORTED, METRICS_RULE, OPEN_METRICS_TYPE, is_dry_run, pairs, readiness,
     unescaped,
@@ -102,7 +102,18 @@ async fn respond(
     let path: Vec<String> = parts.map(|part| unescaped(part, false)).collect();
     let caller = guard.admit(&head, rule_of(head.method.as_str(), &path)).await?;
     let call = read(&head, path, body).await?;
-    registry.call_as(&call, caller.is_restricted().then_some(&caller)).await
+    let response = registry.call_as(&call, caller.is_restricted().then_some(&caller)).await;
+
+    if let Some((resource_type, resource)) = changed_resource(&call.method, &call.path) {
+        caller.record_change(HttpChange {
+            method: &call.method,
+            path: head.uri.path(),
+            resource_type,
+            resource: &resource,
+            status: response.as_ref().map_or_else(|error| error.reason.status(), |_| 200),
+        });
+    }
+    response
 }
 
 async fn read(head: &Parts, path: Vec<String>, body: Body) -> Result<ApiRequest, RegistryError> {

@@ -26,7 +26,7 @@ use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::Duration;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, Notify, Semaphore, watch};
 
 /// The topic that stores the Schema Registry's state. All registry instances of a cluster share it.
 const TOPIC: &str = "_schemas";
@@ -47,6 +47,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// The backoff before the registry reads `_schemas` again after the ACLs denied it.
 const DENIED_BACKOFF: Duration = Duration::from_millis(500);
 
+/// The maximum number of requests that parse and compare schemas at the same time. They run on the
+/// blocking pool, which disk I/O needs too.
+const EVALUATIONS_MAX: usize = 2;
+
 /// A Schema Registry instance, backed by the cluster's `_schemas` topic.
 #[derive(Debug)]
 pub struct Registry {
@@ -64,6 +68,7 @@ pub struct Registry {
     /// A lock that lets only one request at a time write to `_schemas`, because each write depends
     /// on the result of the previous one.
     write_lock: Mutex<()>,
+    evaluations: Arc<Semaphore>,
     about: ServerInfo,
     unreadable: AtomicU64,
     conflicts: AtomicU64,
@@ -74,7 +79,8 @@ pub struct Registry {
 
 #[derive(Debug)]
 struct AppliedState {
-    state: State,
+    /// Shared with slow requests, so that they hold no lock. A change meanwhile copies it.
+    state: Arc<State>,
     /// The offset of the next `_schemas` record to apply. The registry state includes every record
     /// below it.
     next: Offset,
@@ -88,11 +94,12 @@ impl Registry {
             env: env.clone(),
             log: SharedLog::new(&client, partition),
             client,
-            applied: RwLock::new(AppliedState { state: State::default(), next: Offset::ZERO }),
+            applied: RwLock::new(AppliedState { state: Arc::default(), next: Offset::ZERO }),
             position: watch::Sender::new(None),
             is_denied: watch::Sender::new(false),
             wanted: Notify::new(),
             write_lock: Mutex::new(()),
+            evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             about,
             unreadable: AtomicU64::new(0),
             conflicts: AtomicU64::new(0),
@@ -142,7 +149,7 @@ impl Registry {
     }
 
     /// Like [`Self::call`], for a caller to whom the ACLs of subjects apply.
-    pub(crate) async fn call_as(
+    pub async fn call_as(
         &self,
         call: &ApiRequest,
         caller: Option<&Identity>,
@@ -211,7 +218,7 @@ impl Registry {
         let mut position = self.position.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
-        match self.decide(call, caller).0 {
+        match self.decide(call, caller).await.0 {
             Ok(plan) if plan.records.is_empty() => return Ok(plan.answer),
             Err(error) if !error.reason.depends_on_state() => return Err(error),
             Ok(_) | Err(_) => {}
@@ -220,7 +227,7 @@ impl Registry {
         // Another instance may have just written what this state lacks.
         self.catch_up().await;
         loop {
-            let (plan, at) = self.decide(call, caller);
+            let (plan, at) = self.decide(call, caller).await;
             let RequestOutcome { records, answer } = plan?;
             if records.is_empty() || self.write(at, &records).await? {
                 return Ok(answer);
@@ -230,13 +237,33 @@ impl Registry {
 
     /// Evaluates a request against the current registry state, without writing. Also returns the
     /// `_schemas` end offset at which the result is valid.
-    fn decide(
+    async fn decide(
         &self,
         call: &ApiRequest,
         caller: Option<&Identity>,
     ) -> (Result<RequestOutcome, RegistryError>, Offset) {
-        let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
-        (handle_as(&applied.state, call, &self.about, caller), applied.next)
+        let snapshot = || {
+            let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
+            (Arc::clone(&applied.state), applied.next)
+        };
+        if call.method == "GET" {
+            let (state, next) = snapshot();
+            return (handle_as(&state, call, &self.about, caller), next);
+        }
+
+        // Parsing and comparing large schemas takes too long for a thread that serves Kafka clients.
+        let permit = Arc::clone(&self.evaluations).acquire_owned().await;
+        let (state, next) = snapshot();
+        let call = call.clone();
+        let about = self.about.clone();
+        let caller = caller.cloned();
+        let evaluate = move || {
+            let _permit = permit;
+            handle_as(&state, &call, &about, caller.as_ref())
+        };
+        let outcome = self.env.block("check a schema", evaluate).await;
+        let failed = || RegistryError::new(RegistryErrorKind::Store, "the schema check failed");
+        (outcome.unwrap_or_else(|| Err(failed())), next)
     }
 
     /// Appends `records` to `_schemas` at offset `at`. Returns `false` if the API request that
@@ -424,7 +451,7 @@ impl Registry {
                 let next = read.next;
                 let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
                 for record in &read.records {
-                    self.apply_record(&mut applied.state, record);
+                    self.apply_record(Arc::make_mut(&mut applied.state), record);
                 }
                 applied.next = next;
                 drop(applied);
@@ -487,7 +514,7 @@ impl Registry {
             Ok(start) if start != next => {
                 tracing::warn!(from = %next, to = %start, "reading {TOPIC} again from its start");
                 let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
-                *applied = AppliedState { state: State::default(), next: start };
+                *applied = AppliedState { state: Arc::default(), next: start };
                 start
             }
             Ok(_) | Err(_) => {

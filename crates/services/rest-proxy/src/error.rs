@@ -98,6 +98,12 @@ impl From<ApiError> for RestError {
     }
 }
 
+impl From<keld_http::access::Rejection> for RestError {
+    fn from(rejection: keld_http::access::Rejection) -> Self {
+        Self::new(StatusCode::FORBIDDEN, 40301, rejection.to_string())
+    }
+}
+
 impl From<ClientError> for RestError {
     fn from(error: ClientError) -> Self {
         let (status, error_code) = match error {

@@ -5,16 +5,19 @@
 //! | has a password | SASL with that password, on a client listener |
 //! | has no credentials | an unauthenticated listener, if `client_listener` allows one |
 //! | has a certificate or a token | the inter-broker listener, impersonating the caller |
+//!
+//! Each connection also tells the broker the caller's address.
 
 mod client_listener;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use keld_client::{Client, ClientConfig};
 use keld_config::{ClientAuth, ConnectionProtection, HostPort, ListenerName, NodeConfig};
 use keld_env::{Address, Env};
 use keld_http::access::{AuthenticationMethods, Credentials, Identity};
+use keld_transport::caller_address::calling_from;
 use keld_transport::impersonation::{Impersonation, impersonating};
 use keld_transport::protected;
 use keld_types::{Principal, Uuid};
@@ -51,15 +54,17 @@ pub(crate) struct BrokerAccess {
 pub(crate) struct BrokerConnector {
     pub(crate) env: Env,
     pub(crate) address: Address,
+    /// The ID with which this node proves to the brokers that it may name a caller's address.
+    pub(crate) incarnation_id: Uuid,
 }
 
 impl BrokerConnector {
-    /// Creates a Kafka client, which connects on first use.
-    pub(crate) fn client(&self, client_id: &str) -> Client {
+    /// Creates a Kafka client for a request from `caller`. It connects on first use.
+    pub(crate) fn client(&self, client_id: &str, caller: IpAddr) -> Client {
         let mut config = ClientConfig::new(vec![self.address.clone()]);
         client_id.clone_into(&mut config.client_id);
         config.api_timeout = API_TIMEOUT;
-        Client::lazy(self.env.clone(), config)
+        Client::lazy(calling_from(&self.env, caller, self.incarnation_id), config)
     }
 }
 
@@ -128,10 +133,15 @@ impl BrokerAccess {
         env: &Env,
         identity: &Identity,
     ) -> Result<BrokerConnector, HttpError> {
+        let through = |env, listener: &ClientListener| BrokerConnector {
+            env,
+            address: listener.address.clone(),
+            incarnation_id: self.incarnation_id,
+        };
         match (identity.credentials(), &self.client_listener) {
             (None, Some(listener)) if !listener.has_login() => {
                 let env = listener.open(env).map_err(HttpError::unavailable)?;
-                Ok(BrokerConnector { env, address: listener.address.clone() })
+                Ok(through(env, listener))
             }
             (None, _) => Err(HttpError::unauthorized("authentication required")),
             (Some(Credentials::Password { user, password }), Some(_)) => {
@@ -139,7 +149,7 @@ impl BrokerAccess {
                 for listener in &self.password_listeners {
                     let outcome = listener.log_in(env, user, password.reveal(), &mechanisms).await;
                     if let Some(env) = outcome.map_err(HttpError::unavailable)? {
-                        return Ok(BrokerConnector { env, address: listener.address.clone() });
+                        return Ok(through(env, listener));
                     }
                 }
                 Err(HttpError::unauthorized(WRONG_PASSWORD))
@@ -162,7 +172,7 @@ impl BrokerAccess {
         let env = impersonating(&node, Impersonation { incarnation_id, principal });
         let address = self.inter_broker_address.clone();
         env.network.connect(address.clone()).await.map_err(|error| failed(error.to_string()))?;
-        Ok(BrokerConnector { env, address })
+        Ok(BrokerConnector { env, address, incarnation_id })
     }
 }
 

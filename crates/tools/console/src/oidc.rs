@@ -10,7 +10,7 @@ mod provider;
 
 use keld_config::{OidcConfig, Secret};
 use keld_env::Env;
-use keld_security::jwt::TokenOwner;
+use keld_security::jwt::{TokenOwner, has_claim};
 use ring::hmac;
 use ring::rand::SystemRandom;
 use serde::Deserialize;
@@ -19,7 +19,7 @@ pub(crate) use self::error::OidcError;
 use self::id_token::{Exchange, IdToken};
 pub(crate) use self::pending_login::LOGIN_TIMEOUT;
 use self::pending_login::PendingLogin;
-use self::provider::{Provider, TokenResponse, with_query};
+use self::provider::{Provider, ProviderMetadata, TokenResponse, with_query};
 
 /// Tokens are refreshed this long before they expire, or in the last quarter of a short lifetime.
 const REFRESH_MARGIN_MS: i64 = 30_000;
@@ -148,8 +148,10 @@ impl OidcClient {
         let issued = self.provider.tokens(&metadata, &grant).await?;
         let token = issued.id_token.as_deref().ok_or_else(|| invalid("it has no ID token"))?;
         let keys = self.provider.keys(&metadata).await?;
+        let user_info = self.user_info(&metadata, &issued, token).await?;
         let (exchange, now_ms) = (Exchange::Login { nonce: &login.nonce }, clock.wall_ms());
-        let claims = id_token::validate(token, &keys, config, exchange, now_ms)?;
+        let claims =
+            id_token::validate(token, user_info.as_ref(), &keys, config, exchange, now_ms)?;
         Ok(Tokens::new(claims, token.into(), &issued, now_ms))
     }
 
@@ -160,11 +162,18 @@ impl OidcClient {
         let keys = self.provider.keys(&metadata).await?;
         let grant = [("grant_type", "refresh_token"), ("refresh_token", refresh_token.reveal())];
         let issued = self.provider.tokens(&metadata, &grant).await?;
+        // The previous refresh token is spent, even if a later step fails.
+        if let Some(next) = issued.refresh_token.as_deref() {
+            tokens.refresh_token = Some(next.into());
+        }
         let (config, now_ms) = (&self.provider.config, self.env.clock.wall_ms());
         let (claims, id_token) = match issued.id_token.as_deref() {
             Some(token) => {
                 let exchange = Exchange::Refresh { previous: &tokens.claims };
-                (id_token::validate(token, &keys, config, exchange, now_ms)?, token.into())
+                let info = self.user_info(&metadata, &issued, token).await?;
+                let claims =
+                    id_token::validate(token, info.as_ref(), &keys, config, exchange, now_ms);
+                (claims?, token.into())
             }
             // A new ID token is optional. The refresh itself shows that the user is still valid.
             None => {
@@ -176,6 +185,28 @@ impl OidcClient {
         *tokens = Tokens::new(claims, id_token, &issued, now_ms);
         tokens.refresh_token.get_or_insert(refresh_token);
         Ok(())
+    }
+
+    /// Asks the UserInfo endpoint if `id_token` lacks the user name or the groups.
+    async fn user_info(
+        &self,
+        metadata: &ProviderMetadata,
+        issued: &TokenResponse,
+        id_token: &str,
+    ) -> Result<Option<serde_json::Value>, OidcError> {
+        let config = &self.provider.config;
+        let has_user = has_claim(id_token, &config.user_claim);
+        if has_user && has_claim(id_token, &config.groups_claim) {
+            return Ok(None);
+        }
+
+        match self.provider.user_info(metadata, issued).await {
+            Err(error) if has_user && !config.has_strict_groups => {
+                tracing::warn!(%error, "the user's groups are unknown, so group ACLs do not apply");
+                Ok(None)
+            }
+            result => result,
+        }
     }
 
     /// The provider's page that ends the user's session there, if it has one and it is enabled.

@@ -172,7 +172,8 @@ mod tests {
         let (request, ()) = Request::new(()).into_parts();
         let identity = guard.admit(&request, Rule::Public).now_or_never();
         let identity = identity.expect("no waiting").expect("a public route");
-        let brokers = BrokerConnector { env, address: Address { host: String::new(), port: 1 } };
+        let address = Address { host: String::new(), port: 1 };
+        let brokers = BrokerConnector { env, address, incarnation_id: keld_types::Uuid::ZERO };
         let sessions = Sessions::default();
         let start = Monotonic::default();
         let session = |name: &str| Session {

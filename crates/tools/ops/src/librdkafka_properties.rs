@@ -9,9 +9,11 @@ use crate::jaas_config::KERBEROS_PROPERTIES;
 
 /// The names of librdkafka properties, each with the Java client property that has the same
 /// meaning.
-const ALIASES: [(&str, &str); 15] = [
+const ALIASES: [(&str, &str); 17] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
     ("ssl.ca.location", "ssl.truststore.location"),
     ("ssl.ca.pem", "ssl.truststore.certificates"),
     ("ssl.certificate.pem", CERTIFICATE_CHAIN),
@@ -53,7 +55,8 @@ const JAAS: &str = "sasl.jaas.config";
 
 /// Whether `name` is a librdkafka property that the tools translate.
 pub fn is_translated(name: &str) -> bool {
-    [USERNAME, PASSWORD].contains(&name)
+    // A token endpoint implies the method `oidc`.
+    [USERNAME, PASSWORD, "sasl.oauthbearer.method"].contains(&name)
         || KERBEROS_PROPERTIES.contains(&name)
         || ALIASES.iter().chain(&PEM_FILES).any(|(alias, _)| *alias == name)
 }

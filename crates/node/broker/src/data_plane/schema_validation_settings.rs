@@ -6,9 +6,10 @@ use arc_swap::ArcSwap;
 use keld_config::{NodeConfig, SchemaValidation, SubjectNaming, TopicConfig};
 use keld_env::BoxFuture;
 use keld_metadata::{ConfigResourceType, LoadedDelta};
-use keld_types::TopicName;
+use keld_types::{Principal, TopicName};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -24,6 +25,15 @@ pub trait SchemaProvider: fmt::Debug + Send + Sync {
     /// Completes once this provider has loaded every schema that was registered in the schema
     /// registry before the call.
     fn catch_up(&self) -> BoxFuture<()>;
+
+    /// Serves a GET request of the Schema Registry API for a Kafka client, to which the ACLs of
+    /// subjects apply. Returns the HTTP status, and the JSON response or the error message.
+    fn look_up(
+        &self,
+        path: Vec<String>,
+        principal: Principal,
+        host: IpAddr,
+    ) -> BoxFuture<(u16, String)>;
 }
 
 /// Validates a key or value, given the record header that may identify its schema.

@@ -380,14 +380,17 @@ impl Components {
     pub(super) fn apis(&self, diagnostics: &Arc<Diagnostics>, telemetry: &Arc<Telemetry>) -> Apis {
         let Self { base, data_plane, coordinators, membership } = self;
         Apis {
-            records: Arc::new(RecordsApi::new(
-                Arc::clone(&base.node_context),
-                Arc::clone(&data_plane.partitions),
-                Arc::clone(&data_plane.throttles),
-                Arc::clone(&coordinators.transactions),
-                Arc::clone(&data_plane.schemas),
-                data_plane.reader.clone(),
-            )),
+            records: Arc::new(
+                RecordsApi::new(
+                    Arc::clone(&base.node_context),
+                    Arc::clone(&data_plane.partitions),
+                    Arc::clone(&data_plane.throttles),
+                    Arc::clone(&coordinators.transactions),
+                    Arc::clone(&data_plane.schemas),
+                    data_plane.reader.clone(),
+                )
+                .audited_by(base.audit.clone()),
+            ),
             groups: Arc::new(GroupsApi {
                 node_context: Arc::clone(&base.node_context),
                 groups: Arc::clone(&coordinators.groups),
@@ -431,6 +434,7 @@ impl Components {
                 links: Arc::clone(&coordinators.links),
                 catalog: coordinators.catalog.clone(),
                 diagnostics: Arc::clone(diagnostics),
+                schemas: Arc::clone(&data_plane.schemas),
             }),
             quorum: Arc::new(QuorumApi {
                 node_context: Arc::clone(&base.node_context),

@@ -21,6 +21,7 @@ mod quorum;
 pub(crate) mod records;
 mod share_groups;
 mod streams;
+pub(crate) mod topic_options;
 mod transactions;
 
 use crate::network::reply::{Reply, ResponseEdit};

@@ -100,7 +100,10 @@ impl ListenerAuthenticator {
         let PendingConnection { mut stream, mut session, handler, receive, account } = arrival;
         if let Some(tls) = &self.tls {
             let accepted = tls.accept(stream).await?;
-            if let Some(principal) = self.principal(&accepted)? {
+            // With SASL the certificate names no user, so it need not match a mapping rule.
+            if self.credentials.is_none()
+                && let Some(principal) = self.principal(&accepted)?
+            {
                 (session.principal, session.proof) = (principal, AuthMethod::Own);
             }
             stream = Box::new(accepted);

@@ -21,6 +21,10 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+/// The topics that `keld.acl.protection.enable` excludes from broad ACLs: the audit log, and the
+/// definitions and positions of pipes.
+const PROTECTED_TOPICS: &[&str] = &["_keld_audit", "__keld_pipes", "__keld_pipe_positions"];
+
 /// The ACL operation that an API requires, and the resource type it applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RequiredAcl {
@@ -79,11 +83,12 @@ impl Authorizer {
         audit: Option<Arc<AuditLog>>,
     ) -> Option<Arc<Self>> {
         let config = node_context.config();
-        let AuthorizationConfig { super_users, allow_everyone_if_no_acl_found } =
+        let AuthorizationConfig { super_users, allow_everyone_if_no_acl_found, has_protection } =
             config.authorization.as_ref()?;
         let config = AuthorizerConfig {
             super_users: super_users.iter().cloned().collect(),
             allows_without_acl: *allow_everyone_if_no_acl_found,
+            protected_topics: if *has_protection { PROTECTED_TOPICS } else { &[] },
         };
         let refused = Arc::<LogRateLimiter>::default();
         let current = Current {
@@ -176,6 +181,12 @@ impl Access {
 
     pub(crate) fn is_super_user(&self) -> bool {
         self.asker.is_super_user()
+    }
+
+    /// The value of `keld.acl.protection.enable`.
+    pub(crate) fn has_protection(&self) -> bool {
+        let config = self.current.node_context.config();
+        config.authorization.as_ref().is_some_and(|it| it.has_protection)
     }
 
     /// The value of `auto.create.topics.enable`.

@@ -5,6 +5,7 @@ use crate::common::node_context::NodeContext;
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use keld_config::SaslOptions;
+use keld_http::ConnectionLimits;
 use keld_http::access::{
     AuthenticationError, AuthenticationMethods, Caller, Decision, Endpoint, SecurityBackend,
     SecurityEvent, StoredPassword,
@@ -137,11 +138,21 @@ impl SecurityBackend for HttpBackend {
             (SecurityEvent::Denied(caller, action), _, Some(authorizer)) => {
                 authorizer.log_http_denial(caller, action);
             }
+            (SecurityEvent::Changed(caller, change), Some(audit), _) => {
+                audit.http_changed(caller, change);
+            }
             (
-                SecurityEvent::Login(_) | SecurityEvent::Allowed(..) | SecurityEvent::Denied(..),
+                SecurityEvent::Login(_)
+                | SecurityEvent::Allowed(..)
+                | SecurityEvent::Denied(..)
+                | SecurityEvent::Changed(..),
                 ..,
             ) => {}
         }
+    }
+
+    fn connection_limits(&self, address: IpAddr) -> ConnectionLimits {
+        ConnectionLimits::of(&self.node_context.config().socket, address)
     }
 }
 

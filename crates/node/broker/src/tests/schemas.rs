@@ -35,6 +35,15 @@ impl SchemaProvider for FakeRegistry {
         })
     }
 
+    fn look_up(
+        &self,
+        _: Vec<String>,
+        _: keld_types::Principal,
+        _: std::net::IpAddr,
+    ) -> BoxFuture<(u16, String)> {
+        Box::pin(std::future::pending())
+    }
+
     fn catch_up(&self) -> BoxFuture<()> {
         let (clock, has_heard) = (Arc::clone(&self.env.clock), Arc::clone(&self.has_heard));
         let heard_at = clock.monotonic() + self.takes;

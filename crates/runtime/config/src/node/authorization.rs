@@ -20,6 +20,9 @@ pub struct AuthorizationConfig {
     pub super_users: Vec<Principal>,
     /// `allow.everyone.if.no.acl.found`: resources without any ACL are open to all.
     pub allow_everyone_if_no_acl_found: bool,
+    /// `keld.acl.protection.enable`: broad ACLs do not cover the audit log, pipe definitions and
+    /// topic quotas.
+    pub has_protection: bool,
 }
 
 impl AuthorizationConfig {
@@ -43,6 +46,7 @@ impl AuthorizationConfig {
                 .map(principal)
                 .collect::<Result<_, _>>()?,
             allow_everyone_if_no_acl_found: parsed.boolean(ALLOW_EVERYONE),
+            has_protection: parsed.boolean("keld.acl.protection.enable"),
         }))
     }
 }

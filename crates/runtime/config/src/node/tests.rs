@@ -198,8 +198,11 @@ fn super_users_are_parsed_for_the_standard_authorizer() {
     assert_eq!(read("").expect("valid").authorization, None);
     let config = read(&format!("{CLASS}\nsuper.users=User:admin; User:CN=a,O=b;")).expect("valid");
     let users = [Principal::new("User", "admin"), Principal::new("User", "CN=a,O=b")];
-    let expected =
-        AuthorizationConfig { super_users: users.to_vec(), allow_everyone_if_no_acl_found: false };
+    let expected = AuthorizationConfig {
+        super_users: users.to_vec(),
+        allow_everyone_if_no_acl_found: false,
+        has_protection: false,
+    };
     assert_eq!(config.authorization, Some(expected));
     let message = refusal(&format!("{CLASS}\nsuper.users=admin"));
     assert!(message.contains("principalType:principalName"), "{message}");

@@ -20,6 +20,7 @@ use super::origin::OriginPolicy;
 use super::rejection::Rejection;
 use super::route_table::{Rule, on_cluster, on_topic};
 use crate::connection_info::Peer;
+use crate::connection_limits::{ConnectionLimits, ConnectionTable};
 
 /// The access control that all HTTP endpoints of a node share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -27,6 +28,7 @@ pub struct HttpSecurity {
     verifier: Arc<Verifier>,
     hosts: Arc<[String]>,
     controlled: Arc<[Endpoint]>,
+    pub(crate) connections: Arc<ConnectionTable>,
 }
 
 impl HttpSecurity {
@@ -40,13 +42,28 @@ impl HttpSecurity {
         controlled: Vec<Endpoint>,
     ) -> Self {
         let verifier = Arc::new(Verifier::new(env, backend));
-        Self { verifier, hosts: hosts.into(), controlled: controlled.into() }
+        Self {
+            verifier,
+            hosts: hosts.into(),
+            controlled: controlled.into(),
+            connections: Arc::default(),
+        }
     }
 
     /// Creates HTTP access control without authentication or ACLs, for a process that has no users.
     /// Only the `Origin` and `Host` headers are checked.
     pub fn unsecured(env: &Env) -> Self {
         Self::new(env, Arc::new(Unsecured), Vec::new(), Vec::new())
+    }
+
+    /// The identity of a Kafka client that uses `endpoint` through a broker, which has
+    /// authenticated it. The ACLs always apply to it.
+    pub fn kafka_client(&self, endpoint: Endpoint, principal: Principal, host: IpAddr) -> Identity {
+        Identity { principal, is_restricted: true, ..self.guard(endpoint).anonymous(host) }
+    }
+
+    pub(crate) fn connection_limits(&self, address: IpAddr) -> ConnectionLimits {
+        self.verifier.backend.connection_limits(address)
     }
 
     /// Creates the `Guard` that admits or rejects the HTTP requests of `endpoint`.

@@ -11,7 +11,7 @@ use keld_types::Principal;
 use super::credential_verifier::{Proof, Verifier};
 use super::credentials::Credentials;
 use super::endpoint::Endpoint;
-use super::node_security_interface::{Caller, Decision, SecurityEvent, StoredPassword};
+use super::node_security_interface::{Caller, Decision, HttpChange, SecurityEvent, StoredPassword};
 use super::rejection::Rejection;
 
 /// The caller of an HTTP request that passed access control. Each authorization check uses the
@@ -43,6 +43,17 @@ impl Identity {
     /// The client's IP address.
     pub fn host(&self) -> IpAddr {
         self.host
+    }
+
+    /// The same user at the address `host`, for a session that is used from there.
+    #[must_use]
+    pub fn at(self, host: IpAddr) -> Self {
+        Self { host, ..self }
+    }
+
+    /// Writes a change that this caller requested to the audit log.
+    pub fn record_change(&self, change: HttpChange<'_>) {
+        self.verifier.backend.record(SecurityEvent::Changed(self.caller(), change));
     }
 
     /// The credentials that the caller authenticated with, for connecting to brokers as that user.
@@ -107,7 +118,10 @@ impl Identity {
         };
         backend.record(SecurityEvent::Denied(self.caller(), denied));
         let methods = backend.methods();
-        if self.credentials.is_none() && (methods.password || methods.token) {
+        if self.principal == Principal::anonymous()
+            && self.credentials.is_none()
+            && (methods.password || methods.token)
+        {
             // Some clients send their credentials only after a challenge.
             return Err(Rejection::MissingCredentials(methods));
         }

@@ -10,6 +10,7 @@ use keld_security::sasl::scram::{ScramCredential, ScramHash};
 use keld_types::Principal;
 
 use super::endpoint::Endpoint;
+use crate::connection_limits::ConnectionLimits;
 
 /// The node's security services. Every method returns the current state, without caching.
 pub trait SecurityBackend: Send + Sync + Debug {
@@ -30,6 +31,11 @@ pub trait SecurityBackend: Send + Sync + Debug {
 
     /// Writes an event to the node's log and audit log.
     fn record(&self, event: SecurityEvent<'_>);
+
+    /// The limits for a new connection from `_address`.
+    fn connection_limits(&self, _address: IpAddr) -> ConnectionLimits {
+        ConnectionLimits::default()
+    }
 }
 
 /// The ways in which clients of a node can authenticate, in addition to client certificates.
@@ -101,6 +107,23 @@ pub enum SecurityEvent<'a> {
     Allowed(Caller<'a>, Action<'a>),
     /// The ACLs denied an action.
     Denied(Caller<'a>, Action<'a>),
+    /// A request to change something was answered.
+    Changed(Caller<'a>, HttpChange<'a>),
+}
+
+/// An answered request of a route that [changes something](super::Route::is_change).
+#[derive(Clone, Copy, Debug)]
+pub struct HttpChange<'a> {
+    /// The HTTP method.
+    pub method: &'a str,
+    /// The request's path, without the query string.
+    pub path: &'a str,
+    /// The audit log's name for the kind of resource, such as `SUBJECT`.
+    pub resource_type: &'static str,
+    /// The name of the resource.
+    pub resource: &'a str,
+    /// The HTTP status of the response.
+    pub status: u16,
 }
 
 /// The `SecurityBackend` of a process without users or ACLs. Callers are anonymous.

@@ -58,6 +58,20 @@ impl<T> Route<T> {
         candidates.find_map(|route| Some((route, route.parameters(path)?)))
     }
 
+    /// Whether the route changes something, and so belongs in the audit log. This follows from its
+    /// rule, so that a new route cannot be forgotten. The brokers audit forwarded requests.
+    pub const fn is_change(&self) -> bool {
+        match self.rule {
+            Rule::Cluster(operation) | Rule::Topic(operation, _) | Rule::Resource(operation) => {
+                !matches!(
+                    operation,
+                    AclOperation::Read | AclOperation::Describe | AclOperation::DescribeConfigs
+                )
+            }
+            Rule::Public | Rule::Authenticated | Rule::Filtered | Rule::Forwarded => false,
+        }
+    }
+
     /// The route without its handler, for documentation and tests.
     pub const fn description(&self) -> Route {
         Route::new(self.method, self.path, self.rule, ())

@@ -73,6 +73,7 @@ impl SecurityBackend for Backend {
             SecurityEvent::LoginFailed { reason, .. } => format!("failed: {reason}"),
             SecurityEvent::Allowed(_, action) => format!("allowed {}", action.name),
             SecurityEvent::Denied(_, action) => format!("denied {}", action.name),
+            SecurityEvent::Changed(_, change) => format!("changed {}", change.resource),
         });
     }
 }

@@ -116,6 +116,13 @@ impl Acl {
                 acl.principal
             )));
         }
+        if acl.host.contains('/') && super::host::HostRange::parse(&acl.host).is_none() {
+            // It would match no client, so a denial would have no effect.
+            return Err(invalid(format!(
+                "{} is not a valid address range: write it like 10.0.0.0/8",
+                acl.host
+            )));
+        }
         Ok(acl)
     }
 

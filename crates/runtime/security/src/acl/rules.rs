@@ -9,6 +9,8 @@
 //! | no ACL covers the resource | `allow.everyone.if.no.acl.found` |
 //! | otherwise | deny |
 //!
+//! [`AuthorizerConfig::protected_topics`] narrows the two rows before the last.
+//!
 //! An ACL applies to a user if it names the user, `User:*`, a group in the user's token
 //! (`Group:name`) or one of the user's roles (`Role:name`). Roles are granted by ACLs too: one that
 //! allows `ALL` on the user resource `Role:name` ([`Acl::giving`]). Roles do not nest.
@@ -35,6 +37,9 @@ pub struct AuthorizerConfig {
     /// `allow.everyone.if.no.acl.found`: whether resources without any ACL are open to all
     /// principals.
     pub allows_without_acl: bool,
+    /// Topics on which only an ACL with their exact name allows more than describing. Wildcards,
+    /// prefixes and `allow.everyone.if.no.acl.found` do not.
+    pub protected_topics: &'static [&'static str],
 }
 
 /// A principal together with its groups and roles, translated to the numeric IDs that one
@@ -90,6 +95,7 @@ pub struct Action<'a> {
 pub struct CompiledAcls {
     is_loaded: bool,
     allows_without_acl: bool,
+    protected_topics: &'static [&'static str],
     /// All principals named in ACLs or `super.users`, sorted, with their IDs.
     principals: Vec<(Principal, PrincipalId)>,
     /// The grants of roles to principals, sorted by the principal that receives the role.
@@ -196,6 +202,7 @@ impl CompiledAcls {
         let mut rules = Self {
             is_loaded: true,
             allows_without_acl: config.allows_without_acl,
+            protected_topics: config.protected_topics,
             principals,
             bindings: Vec::new(),
             resources: Default::default(),
@@ -328,16 +335,25 @@ impl CompiledAcls {
             return false;
         }
         let host = Address::from(host);
-        let (mut is_known, mut is_allowed) = (false, false);
-        for (_, _, grants) in self.resources(action.resource_type).matching(action.name) {
+        let is_protected = self.is_protected(action);
+        let mut is_known = is_protected;
+        let mut is_allowed = false;
+        for (pattern, name, grants) in self.resources(action.resource_type).matching(action.name) {
             is_known = true;
             let verdict = grants.evaluate(asker, host, action.operation);
             if verdict.denied {
                 return false;
             }
-            is_allowed |= verdict.allowed;
+            is_allowed |= verdict.allowed
+                && (!is_protected || (pattern == PatternType::Literal && name == action.name));
         }
         is_allowed || (!is_known && self.allows_without_acl)
+    }
+
+    fn is_protected(&self, action: Action<'_>) -> bool {
+        self.protected_topics.contains(&action.name)
+            && action.resource_type == ResourceType::Topic
+            && !matches!(action.operation, AclOperation::Describe | AclOperation::DescribeConfigs)
     }
 
     /// Whether any ACL, for any principal, applies to the resource of `action`.

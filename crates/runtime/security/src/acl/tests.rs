@@ -138,6 +138,7 @@ fn compiled_acls_match_a_naive_evaluation_of_each_acl() {
         let config = AuthorizerConfig {
             super_users: principals(draw.of(&SUPER_USERS)),
             allows_without_acl: draw.below(2) == 0,
+            protected_topics: &[],
         };
         let rules = CompiledAcls::new(&config, &acls);
         for who in ["User:anna", "User:bob", "User:carl", "Group:anna", "User:*"] {
@@ -208,6 +209,7 @@ fn only_super_users_are_authorized_before_acls_are_loaded() {
     let config = AuthorizerConfig {
         super_users: principals(&["User:admin", "User:CN=a,O=b"]),
         allows_without_acl: true,
+        protected_topics: &[],
     };
     let host: IpAddr = "10.0.0.1".parse().unwrap();
     let asked = Action { operation: Op::Read, resource_type: ResourceType::Topic, name: "a" };

@@ -50,6 +50,7 @@ fn rules() -> JwtValidationConfig {
         audiences: vec!["kafka".to_owned(), "other".to_owned()],
         user_claim: "sub".to_owned(),
         groups_claim: "groups".to_owned(),
+        has_strict_groups: true,
         clock_skew_ms: 30_000,
     }
 }
@@ -85,8 +86,58 @@ fn groups_are_read_from_array_space_separated_or_nested_claims() {
         ("realm", &[]),
         ("other", &[]),
     ] {
-        assert_eq!(groups(&claims, claim), expected, "{claim}");
+        assert_eq!(groups(&claims, claim, false).expect("lenient"), expected, "{claim}");
     }
+}
+
+#[test]
+fn with_strict_groups_a_string_is_one_group_and_unknown_groups_are_an_error() {
+    let claims = json!({ "groups": "Printer Admins", "scope": "read write" });
+    assert_eq!(groups(&claims, "groups", true).expect("known"), ["Printer Admins"]);
+    assert_eq!(groups(&claims, "groups", false).expect("known"), ["Printer", "Admins"]);
+    assert_eq!(groups(&claims, "scope", true).expect("known"), ["read", "write"]);
+    assert_eq!(groups(&claims, "roles", true), Ok(Vec::new()));
+
+    for claims in [
+        json!({ "_claim_names": { "groups": "src1" } }),
+        json!({ "hasgroups": true }),
+        json!({ "groups": [{ "name": "staff" }] }),
+        json!({ "groups": 7 }),
+    ] {
+        let unknown = Err(InvalidToken::UnknownGroups("groups".to_owned()));
+        assert_eq!(groups(&claims, "groups", true), unknown, "{claims}");
+    }
+}
+
+#[test]
+fn an_unverified_email_address_is_not_a_user_name() {
+    let with = |flag: Value| json!({ "sub": "17", "email": "a@example", "email_verified": flag });
+    for flag in [json!(false), json!("false")] {
+        assert_eq!(user(&with(flag.clone()), "email"), Err(InvalidToken::UnverifiedEmail));
+        assert_eq!(user(&with(flag), "sub").as_deref(), Ok("17"));
+    }
+    for flag in [json!(true), Value::Null] {
+        assert_eq!(user(&with(flag), "email").as_deref(), Ok("a@example"));
+    }
+}
+
+#[test]
+fn user_info_supplies_only_the_claims_that_the_token_lacks() {
+    let provider = Provider::new();
+    let info = json!({ "sub": "other", "groups": ["staff"] });
+    let token = provider.token(&header(), &claims());
+    let owner = provider.keys().check_with_user_info(&token, Some(&info), &rules(), NOW_MS);
+    let owner = owner.expect("valid");
+    assert_eq!((&*owner.user, &owner.groups[..]), ("anna", &["staff".to_owned()][..]));
+}
+
+#[test]
+fn a_token_from_a_provider_whose_clock_is_ahead_is_accepted() {
+    let provider = Provider::new();
+    let mut claims = claims();
+    claims["iat"] = json!(NOW_MS / 1000 + 120);
+    let token = provider.token(&header(), &claims);
+    assert!(provider.keys().check(&token, &rules(), NOW_MS).is_ok());
 }
 
 #[test]
@@ -97,7 +148,6 @@ fn a_token_with_invalid_or_missing_claims_is_rejected() {
         ("exp", json!(now - 30), "the token has expired"),
         ("exp", Value::Null, "the token has no `exp` claim"),
         ("iat", Value::Null, "the token has no `iat` claim"),
-        ("iat", json!(now + 31), "the token is not valid yet"),
         ("nbf", json!(now + 31), "the token is not valid yet"),
         ("iss", json!("https://other"), "the token's issuer is \"https://other\""),
         ("aud", json!("x"), "the token is for [\"x\"]"),

@@ -106,6 +106,25 @@ impl Sasl {
         sasl
     }
 
+    /// SASL/OAUTHBEARER with tokens that the client fetches from the identity provider's
+    /// `token_url`, and renews before they expire. The system's CAs must cover its certificate.
+    pub fn oauth_client_credentials(
+        token_url: &str,
+        client_id: &str,
+        client_secret: &str,
+        scope: Option<&str>,
+    ) -> Self {
+        let mut sasl = Self::new("OAUTHBEARER", "oauthbearer.OAuthBearerLoginModule", "");
+        let options = [
+            ("sasl.oauthbearer.token.endpoint.url", token_url),
+            ("sasl.oauthbearer.client.credentials.client.id", client_id),
+            ("sasl.oauthbearer.client.credentials.client.secret", client_secret),
+            ("sasl.oauthbearer.scope", scope.unwrap_or_default()),
+        ];
+        sasl.0.extend(options.map(|(option, value)| (option, Secret::from(value))));
+        sasl
+    }
+
     /// SASL/GSSAPI (Kerberos) as `principal`, with tickets that are obtained and renewed from
     /// `keytab`. `service_name` is the first component of the brokers' principals, usually `kafka`.
     ///
@@ -188,6 +207,15 @@ mod tests {
             Login::parse(settings.login.expect("credentials").reveal()).expect("valid JAAS");
         let options = ["serviceName", "principal", "keyTab"].map(|name| login.option(name));
         assert_eq!(options, ["kafka", "web/host@HOME", "/etc/a \"b\".keytab"].map(Some));
+    }
+
+    #[test]
+    fn oauth_client_credentials_become_jaas_options() {
+        let sasl = Sasl::oauth_client_credentials("https://id.example", "shop", "a\";\\", None);
+        let settings = protection(None, Some(&sasl)).expect("valid settings");
+        let login = Login::parse(settings.login.expect("credentials").reveal()).expect("valid");
+        let options = ["clientId", "clientSecret", "scope"].map(|name| login.option(name));
+        assert_eq!(options, [Some("shop"), Some("a\";\\"), None]);
     }
 
     #[test]

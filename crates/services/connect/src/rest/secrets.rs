@@ -1,4 +1,4 @@
-//! Redacts a pipe's secrets, and the credentials and query strings of its URLs.
+//! Redacts a pipe's secrets, and the credentials, query strings and tokens of its URLs.
 //!
 //! A client may send a redacted value back to keep the secret, but only if the destination is
 //! unchanged. Otherwise the client could redirect the secret to its own server.
@@ -9,6 +9,9 @@ use super::Settings;
 
 /// The source and sink settings that are URLs.
 const URLS: [&str; 4] = ["url", "s3.endpoint", "catalog.uri", "catalog.oauth.uri"];
+
+/// The length from which a segment of a URL's path counts as a token, as in a chat webhook.
+const TOKEN_CHARS_MIN: usize = 16;
 
 /// The source and sink settings, besides URLs, that decide which server receives a pipe's secrets,
 /// or whether others can read the secrets in transit.
@@ -54,8 +57,11 @@ impl SecretError {
 /// The pipe's settings with secrets redacted.
 pub(super) fn shown(pipe: &Pipe) -> Settings {
     let mut shown = pipe.shown();
-    for (_, url) in shown.iter_mut().filter(|(key, _)| is_among(key, &URLS)) {
+    for (key, url) in shown.iter_mut().filter(|(key, _)| is_among(key, &URLS)) {
         *url = shown_url(url);
+        if key == "sink.url" {
+            *url = without_tokens(url);
+        }
     }
     shown
 }
@@ -95,6 +101,19 @@ pub fn keep_secrets(there: &Pipe, wanted: &mut Settings) -> Result<(), SecretErr
 fn is_among(key: &str, names: &[&str]) -> bool {
     let name = key.strip_prefix("source.").or_else(|| key.strip_prefix("sink."));
     name.is_some_and(|name| names.contains(&name))
+}
+
+/// Hides the long segments of the path of `url`, whose query string is already hidden.
+fn without_tokens(url: &str) -> String {
+    // The scheme, the empty string after it, and the host come first.
+    let segments = url.split('/').enumerate().map(|(index, segment)| {
+        let name = segment.split('?').next().unwrap_or_default();
+        match index > 2 && name.len() >= TOKEN_CHARS_MIN {
+            true => segment.replacen(name, HIDDEN, 1),
+            false => segment.to_owned(),
+        }
+    });
+    segments.collect::<Vec<_>>().join("/")
 }
 
 fn shown_url(url: &str) -> String {

@@ -100,6 +100,19 @@ pub(crate) fn rule_of(method: &str, path: &[String]) -> Rule {
         .map_or(Authenticated, |(route, _)| route.rule)
 }
 
+/// The type and name of the resource that a request changes, for the audit log. `None` if its route
+/// changes nothing.
+pub(crate) fn changed_resource(method: &str, path: &[String]) -> Option<(&'static str, String)> {
+    let (within, path) = split_context(path);
+    let (route, parameters) = Route::find(ROUTES, method, &path)?;
+    let resource = match parameters.first() {
+        Some(name) if route.path.contains("{subject}") => ("SUBJECT", *name),
+        Some(name) => ("SCHEMA_CONTEXT", *name),
+        None => ("SCHEMA_CONTEXT", within.unwrap_or("*")),
+    };
+    route.is_change().then(|| (resource.0, resource.1.to_owned()))
+}
+
 /// Finds the request's route, authorizes the subject in its path, and runs its handler. If the
 /// route requires a cluster ACL, the HTTP layer has already checked it.
 pub(super) fn dispatch(

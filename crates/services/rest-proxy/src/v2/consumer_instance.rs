@@ -121,6 +121,12 @@ impl Instance {
             self.buffered.extend(self.consumer.poll(limits.timeout).await?);
         }
         let buffered = self.buffered.make_contiguous();
+        // The brokers checked the address that created the instance, which may not be the caller's.
+        let topics: BTreeSet<&str> =
+            buffered.iter().map(|it| it.partition.topic.as_str()).collect();
+        for topic in topics {
+            identity.require(on_topic(AclOperation::Read, topic))?;
+        }
         let page = fetch::page(buffered, self.format, limits.bytes_max, schemas).await?;
         // The records stay buffered on an error, and so are not committed.
         require_unrevoked(identity)?;

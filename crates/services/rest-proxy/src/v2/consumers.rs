@@ -240,6 +240,12 @@ impl Consumers {
             let key = instance_key(request, request.param("instance"));
             let mut entries = self.entries(env, &key);
             let entry = entries.get_mut(&key).ok_or_else(instance_not_found)?;
+            // The instance's connections have the address of the client that created it.
+            if entry.creator.host() != request.identity.host() {
+                let name = request.param("group");
+                let (operation, resource_type) = (AclOperation::Read, ResourceType::Group);
+                request.identity.require(Action { operation, resource_type, name })?;
+            }
             entry.last_used = env.clock.monotonic();
             Arc::clone(&entry.instance)
         };
@@ -294,7 +300,7 @@ async fn authorize_group(request: &Request) -> Result<()> {
     let action =
         Action { operation: AclOperation::Describe, resource_type: ResourceType::Group, name };
     if !request.identity.allows(action) {
-        // The brokers have the last word, because an ACL can name this node's address as its host.
+        // The brokers have the last word, because they may already know a newer ACL.
         request.admin().group_coordinator(&GroupId::new(name)).await?;
     }
     Ok(())

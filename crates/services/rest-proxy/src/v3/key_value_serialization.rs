@@ -244,8 +244,7 @@ impl<'a> DataEncoder<'a> {
                     None if !selector.requires_schema() => return Ok(None),
                     None => {
                         return Err(invalid_schema(format!(
-                            "subject {subject} has no schema, or the user cannot read topic \
-                             _schemas: send `schema` or `schema_id`"
+                            "subject {subject} has no schema: send `schema` or `schema_id`"
                         )));
                     }
                 }

@@ -20,6 +20,7 @@ mod kerberos;
 mod keystore_formats;
 mod links;
 mod misconfiguration;
+mod oauth_clients;
 mod overload;
 mod pipe_owners;
 mod reauthentication;

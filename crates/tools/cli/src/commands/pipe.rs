@@ -246,7 +246,13 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
     admin.describe_cluster(false).await?;
     let pipes = Pipes::of(&admin);
     let mut stop = Stop::on_signals(env)?;
-    let classes = pipes.state().await?.classes;
+    let classes = match pipes.state().await {
+        Err(error) if error.is_topic_denied() => {
+            terminal.error(format!("note: using the default event classes: {error}"));
+            Classes::default()
+        }
+        state => state?.classes,
+    };
     let files = run.files.iter();
     let local =
         files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;

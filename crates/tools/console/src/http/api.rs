@@ -51,7 +51,7 @@ pub(super) async fn serve(
     let params = read_params(has_dry_run(handler), &head, body).await?;
     let caller = Caller {
         runtime: console.runtime()?,
-        client: session.brokers.client("keld-console"),
+        client: session.brokers.client("keld-console", session.identity.host()),
         user: session.user(),
         target: &CommandTarget { bootstrap: broker_access.advertised.clone(), profile: None },
         read_timeout: READ_TIMEOUT,

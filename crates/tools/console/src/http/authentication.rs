@@ -12,6 +12,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use keld_http::Peer;
 use keld_http::access::{Credentials, Guard, Identity, Rejection, Rule, on_cluster, on_topic};
 use keld_rest_proxy::is_revoked;
 
@@ -53,7 +54,8 @@ impl Console {
             }
             return Ok(session);
         };
-        let session = self.logged_in(cookie).await?;
+        let mut session = self.logged_in(cookie).await?;
+        session.identity = session.identity.at(Peer::of(head).address());
         require_token(head, &session.token)?;
         match rule {
             Rule::Cluster(operation) => session.identity.require(on_cluster(operation))?,

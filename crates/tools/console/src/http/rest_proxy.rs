@@ -49,9 +49,10 @@ async fn handle(
     let body = read_body(body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| HttpError::new(error.status(), error.to_string()))?;
     let caller = Caller {
-        client: session.brokers.client("keld-rest"),
+        client: session.brokers.client("keld-rest", session.identity.host()),
         identity: session.identity.clone(),
-        session: session.token.clone(),
+        // A schema cache keeps its connections, which have the caller's address.
+        session: format!("{} {}", session.token, session.identity.host()),
         cluster_id: console.about.cluster_id.clone(),
     };
     let proxy = Arc::clone(&runtime.rest_proxy);

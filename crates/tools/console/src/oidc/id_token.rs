@@ -4,6 +4,7 @@ use keld_config::OidcConfig;
 use keld_security::jwt::{JsonWebKeySet, JwtValidationConfig, TokenOwner};
 use keld_types::{Principal, base64};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::error::OidcError;
 
@@ -32,8 +33,10 @@ struct Claims {
 
 /// Validates an OpenID Connect ID token: its signature, issuer, audience and validity period. Also
 /// checks that it was issued for the login or token refresh that `exchange` describes.
+/// `user_info` is the provider's UserInfo response, which supplies the claims that the token lacks.
 pub(super) fn validate(
     token: &str,
+    user_info: Option<&Value>,
     keys: &JsonWebKeySet,
     config: &OidcConfig,
     exchange: Exchange<'_>,
@@ -44,9 +47,10 @@ pub(super) fn validate(
         audiences: vec![config.client_id.clone()],
         user_claim: config.user_claim.clone(),
         groups_claim: config.groups_claim.clone(),
+        has_strict_groups: config.has_strict_groups,
         clock_skew_ms: config.clock_skew_ms,
     };
-    let owner = keys.check(token, &rules, now_ms);
+    let owner = keys.check_with_user_info(token, user_info, &rules, now_ms);
     let owner = owner.map_err(|error| OidcError::InvalidIdToken(error.to_string()))?;
     let invalid = |reason: &str| Err(OidcError::InvalidIdToken(reason.to_owned()));
     let claims = token.split('.').nth(1).and_then(base64::decode_url);
@@ -55,6 +59,9 @@ pub(super) fn validate(
     };
     if claims.azp.is_some_and(|party| party != config.client_id) {
         return invalid("it was issued to another client (`azp`)");
+    }
+    if user_info.is_some_and(|info| info["sub"] != claims.sub.as_str()) {
+        return invalid("the UserInfo response describes another user (`sub`)");
     }
     if owner.user == Principal::anonymous().name() {
         return invalid("its user name is reserved for unauthenticated clients");
@@ -76,7 +83,7 @@ pub(super) fn validate(
 mod tests {
     use keld_types::base64::encode_url;
     use ring::signature::{Ed25519KeyPair, KeyPair as _};
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 
@@ -85,7 +92,7 @@ mod tests {
     }
 
     /// Builds and validates an ID token. It is signed with `key(signer)`, and has valid claims
-    /// except for those that `changes` overrides.
+    /// except for those that `changes` overrides. Its field `user_info` is the UserInfo response.
     fn check(signer: u8, changes: &Value, exchange: Exchange<'_>) -> Result<IdToken, String> {
         let mut claims = json!({ "iss": "https://id.example", "aud": "keld", "sub": "17",
             "email": "anna@example", "groups": ["staff"], "nonce": "n", "iat": 90, "exp": 200 });
@@ -107,11 +114,14 @@ mod tests {
             scopes: Vec::new(),
             user_claim: "email".to_owned(),
             groups_claim: "groups".to_owned(),
+            has_strict_groups: true,
             clock_skew_ms: 0,
             truststore: None,
             has_provider_logout: true,
         };
-        validate(&token, &keys, &config, exchange, 100_000).map_err(|error| error.to_string())
+        let user_info = changes.get("user_info");
+        validate(&token, user_info, &keys, &config, exchange, 100_000)
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -122,7 +132,11 @@ mod tests {
         assert_eq!(valid.owner.groups, ["staff"]);
         let refresh = Exchange::Refresh { previous: &valid };
         assert!(check(1, &json!({ "nonce": null }), refresh).is_ok());
+        let elsewhere = json!({ "groups": null, "user_info": { "sub": "17", "groups": ["ops"] } });
+        assert_eq!(check(1, &elsewhere, login).expect("valid").owner.groups, ["ops"]);
         for (signer, changes, exchange, expected) in [
+            (1, json!({ "user_info": { "sub": "18" } }), login, "UserInfo"),
+            (1, json!({ "email_verified": false }), login, "not verified"),
             (2, json!({}), login, "signature"),
             (1, json!({ "iss": "https://other.example" }), login, "issuer"),
             (1, json!({ "aud": "other" }), login, "other"),

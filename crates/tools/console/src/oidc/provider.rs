@@ -1,4 +1,4 @@
-//! Requests to the identity provider: discovery, signing keys and the token endpoint.
+//! Requests to the identity provider: discovery, signing keys, tokens and UserInfo.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,7 @@ const DISCOVERY_CACHE_TIME: Duration = Duration::from_secs(1);
 const DISCOVERY: &str = "discovery document";
 const KEYS: &str = "key set (JWKS)";
 const TOKEN: &str = "token endpoint";
+const USER_INFO: &str = "UserInfo endpoint";
 
 /// The characters to percent-encode: all except the unreserved ones of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -51,6 +52,7 @@ pub(super) struct ProviderMetadata {
     pub(super) authorization_endpoint: String,
     token_endpoint: String,
     jwks_uri: String,
+    userinfo_endpoint: Option<String>,
     pub(super) end_session_endpoint: Option<String>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
     code_challenge_methods_supported: Option<Vec<String>>,
@@ -59,6 +61,7 @@ pub(super) struct ProviderMetadata {
 /// A successful response of the token endpoint. It has no `Debug`, because it holds secrets.
 #[derive(Deserialize)]
 pub(super) struct TokenResponse {
+    access_token: Option<String>,
     pub(super) id_token: Option<String>,
     pub(super) refresh_token: Option<String>,
     /// The lifetime of the access token in seconds. It is a number, but some providers send a
@@ -147,6 +150,24 @@ impl Provider {
         parse(TOKEN, &successful(TOKEN, status, body)?)
     }
 
+    /// Fetches the claims about the owner of `tokens`. `None` if the provider has no such endpoint.
+    pub(super) async fn user_info(
+        &self,
+        metadata: &ProviderMetadata,
+        tokens: &TokenResponse,
+    ) -> Result<Option<serde_json::Value>, OidcError> {
+        let (Some(url), Some(token)) = (&metadata.userinfo_endpoint, &tokens.access_token) else {
+            return Ok(None);
+        };
+        if !is_protected_like(url, &self.config.issuer) {
+            return Err(invalid(USER_INFO, "it is not protected like the issuer's URL"));
+        }
+
+        let request = Request::get(url).header(header::AUTHORIZATION, format!("Bearer {token}"));
+        let (status, body) = self.send(USER_INFO, request, Bytes::new()).await?;
+        parse(USER_INFO, &successful(USER_INFO, status, body)?).map(Some)
+    }
+
     async fn get(&self, endpoint: &'static str, url: &str) -> Result<Bytes, OidcError> {
         let (status, body) = self.send(endpoint, Request::get(url), Bytes::new()).await?;
         successful(endpoint, status, body)
@@ -180,11 +201,7 @@ impl ProviderMetadata {
         }
         let required = [&self.authorization_endpoint, &self.token_endpoint, &self.jwks_uri];
         let mut urls = required.into_iter().chain(&self.end_session_endpoint);
-        let is_allowed = |url: &str| {
-            OidcConfig::is_secure_url(url)
-                && url.starts_with("https://") == issuer.starts_with("https://")
-        };
-        if let Some(url) = urls.find(|url| !is_allowed(url)) {
+        if let Some(url) = urls.find(|url| !is_protected_like(url, issuer)) {
             return Err(format!("the endpoint {url} is not protected like the issuer's URL"));
         }
         // Many providers support PKCE without saying so.
@@ -200,6 +217,10 @@ impl ProviderMetadata {
         let methods = self.token_endpoint_auth_methods_supported.as_ref();
         methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic"))
     }
+}
+
+fn is_protected_like(url: &str, issuer: &str) -> bool {
+    OidcConfig::is_secure_url(url) && url.starts_with("https://") == issuer.starts_with("https://")
 }
 
 /// Appends query parameters to an endpoint, which may have some already.

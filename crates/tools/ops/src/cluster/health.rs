@@ -97,10 +97,11 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     let symptoms = gather(admin, free_min).boxed().await?;
     let mut report = report(&symptoms);
     let snapshot = &symptoms.snapshot;
+    let hidden = HiddenTopics::find(admin, snapshot).await?;
     let (findings, (of_workloads, lag)) =
         join(active_checks::check(admin, snapshot), pipes_and_lag::check(admin, snapshot).boxed())
             .await;
-    if let Some(hidden) = HiddenTopics::find(admin, snapshot).await?.description() {
+    if let Some(hidden) = hidden.description() {
         report.partial = true;
         report.needs_attention = true;
         let what = format!("cannot check every topic: {hidden}");

@@ -138,6 +138,37 @@ pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
             remedy: "allow.everyone.if.no.acl.found=false".to_owned(),
         });
     }
+    findings.extend(broad_permissions(config));
+    findings
+}
+
+/// Audits the options that keep a permission from reaching further than intended.
+fn broad_permissions(config: &NodeConfig) -> Vec<Finding> {
+    let Some(authorization) = &config.authorization else { return Vec::new() };
+    let mut findings = Vec::new();
+    if !authorization.has_protection {
+        findings.push(Finding {
+            level: Level::Note,
+            open: "the audit log, pipe definitions and topic quotas".to_owned(),
+            to: "users with ACLs on all topics, or on the quota's topic".to_owned(),
+            may: "read, change and delete them".to_owned(),
+            remedy: "keld.acl.protection.enable=true".to_owned(),
+        });
+    }
+
+    let listeners = config.protection.listeners.values().filter_map(|it| it.sasl.as_ref());
+    let mut with_tokens = listeners.filter(|it| it.mechanisms.iter().any(|it| it == "OAUTHBEARER"));
+    if with_tokens.any(|sasl| !sasl.tokens.has_strict_groups)
+        || config.console_oidc.as_ref().is_some_and(|oidc| !oidc.has_strict_groups)
+    {
+        findings.push(Finding {
+            level: Level::Note,
+            open: "what ACLs grant to a group such as Admins".to_owned(),
+            to: "users whose token has the string \"Printer Admins\" as its groups".to_owned(),
+            may: "use it".to_owned(),
+            remedy: "keld.oauthbearer.groups.strict=true".to_owned(),
+        });
+    }
     findings
 }
 
@@ -253,7 +284,7 @@ mod tests {
     #[test]
     fn an_unauthenticated_listener_is_critical_only_with_broad_anonymous_access() {
         use Level::{Critical, Note, Warning};
-        let rules = format!("{AUTHORIZER}\n");
+        let rules = format!("{AUTHORIZER}\nkeld.acl.protection.enable=true\n");
         let lenient = format!("{rules}allow.everyone.if.no.acl.found=true");
         let lax = format!("{rules}super.users=User:ANONYMOUS");
         let own = (Note, "CONTROLLER://localhost:9093".to_owned());
@@ -288,6 +319,23 @@ mod tests {
         ] {
             assert_eq!(audited(listeners, more), expected, "{listeners} {more}");
         }
+    }
+
+    #[test]
+    fn missing_protection_and_lenient_groups_are_noted() {
+        let options = format!(
+            "{AUTHORIZER}\ninter.broker.listener.name=SASL_SSL\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+             sasl.mechanism.inter.broker.protocol=OAUTHBEARER\n"
+        );
+        let levels = |more: &str| -> Vec<Level> {
+            let findings = audited("SASL_SSL://10.0.0.1:9092", &format!("{options}{more}"));
+            findings.into_iter().map(|(level, _)| level).collect()
+        };
+        assert_eq!(levels(""), [Level::Note; 2]);
+        assert_eq!(
+            levels("keld.acl.protection.enable=true\nkeld.oauthbearer.groups.strict=true"),
+            []
+        );
     }
 
     #[test]

@@ -22,6 +22,7 @@ pub(crate) mod list_config_resources;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod local_config_validation;
 mod mutation_quota;
+pub(crate) mod schema_query;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
@@ -30,6 +31,7 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::schema_validation_settings::SchemaRules;
 use crate::links::Links;
 use crate::network::quotas::Quotas;
 use crate::observability::diagnostics::Diagnostics;
@@ -54,6 +56,7 @@ pub(crate) struct AdminApi {
     /// `None` without tiered storage.
     pub(crate) catalog: Option<Arc<Catalog>>,
     pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) schemas: Arc<SchemaRules>,
 }
 
 /// Kafka's error message for an operation that the controller mutation quota rejected.

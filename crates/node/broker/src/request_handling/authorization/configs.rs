@@ -1,6 +1,7 @@
 //! Authorization of config APIs. The required permission depends on the resource type.
 
 use super::{Authorize, Decision, Permissions, amend, error_text, links, remove_denied, repeated};
+use crate::request_handling::apis::admin::schema_query::SchemaQuery;
 use crate::security::authorizer::RequiredAcl;
 use keld_diagnostics::DiagnosticsQuery;
 use keld_metadata::ConfigResourceType;
@@ -43,6 +44,10 @@ fn refusal(permissions: &Permissions<'_>, resource_type: i8, name: &str) -> Opti
 
 impl Authorize for DescribeConfigsRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {
+        if SchemaQuery::of(self).is_some() {
+            // The registry checks the ACLs of the subject, and no config is described.
+            return Decision::Allow;
+        }
         let mut refused = Vec::new();
         remove_denied(&mut self.resources, |resource| {
             let (resource_type, name) = (resource.resource_type, &resource.resource_name);

@@ -6,9 +6,10 @@
 //! with ALTER can already grant itself any ACL.
 
 use super::Permissions;
+use super::topic_options::{adopts_records, is_quota};
 use crate::network::request_context::RequestContext;
-use keld_config::{Scope, Undelete, describe_configs, redirected_credential};
-use keld_links::{is_link_option, sets_mark};
+use keld_config::{Scope, describe_configs, redirected_credential};
+use keld_links::is_link_option;
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::ErrorCode;
@@ -60,9 +61,13 @@ fn resource(resource_type: i8, name: &str) -> ConfigResource {
 }
 
 impl ConfigChange<'_> {
-    /// Returns the name of a cluster link or mirror topic config that this change sets, alters or
-    /// removes, if there is one. `stored` holds the resource's current configs.
-    fn link_option<'a>(&'a self, stored: &'a ConfigMap) -> Option<&'a str> {
+    /// Returns the first option of a kind that this change sets, alters or removes, if there is one.
+    /// `stored` holds the resource's current configs.
+    fn changed<'a>(
+        &'a self,
+        stored: &'a ConfigMap,
+        is_of_kind: fn(&str) -> bool,
+    ) -> Option<&'a str> {
         // AlterConfigs has to repeat the options that it keeps. A repeated secret still counts as a
         // change, or the response would reveal whether a guess was right.
         let is_repeated = |name: &str, value: Option<&str>| {
@@ -73,7 +78,7 @@ impl ConfigChange<'_> {
         let named = self.options.iter().filter(|(name, value)| !is_repeated(name, **value));
         let stored_names = stored.keys().map(String::as_str);
         let omitted = stored_names.filter(|it| self.replaces_all && !self.options.contains_key(it));
-        named.map(|(name, _)| *name).chain(omitted).find(|name| is_link_option(name))
+        named.map(|(name, _)| *name).chain(omitted).find(|name| is_of_kind(name))
     }
 }
 
@@ -88,11 +93,19 @@ pub(crate) fn may_manage_links(context: &RequestContext) -> bool {
     has(AclOperation::Alter) || (is_from_node && has(AclOperation::ClusterAction))
 }
 
-/// The reason why the principal may not make a config `change` that affects a cluster link or a
-/// mirror topic. `None` if it may, or if the change affects neither.
+/// The reason why the principal may not make a config `change` that affects a cluster link, a
+/// mirror topic or a protected quota. `None` if it may, or if the change affects none.
 pub(super) fn refusal(permissions: &Permissions<'_>, change: &ConfigChange<'_>) -> Option<String> {
     let stored = permissions.image().config(&change.resource).cloned().unwrap_or_default();
-    let option = change.link_option(&stored)?;
+    if change.resource.resource_type == ConfigResourceType::Topic
+        && let Some(quota) = change.changed(&stored, is_quota)
+        && permissions.access.has_protection()
+        && !permissions.cluster(AclOperation::AlterConfigs)
+    {
+        return Some(format!("Changing {quota} requires ALTER_CONFIGS on the cluster."));
+    }
+
+    let option = change.changed(&stored, is_link_option)?;
     if let Some(mut why) = missing_permission(permissions, option) {
         if !change.options.contains_key(option) {
             why.push_str(
@@ -119,10 +132,8 @@ pub(super) fn creation_refusal(
     topic: &CreatableTopic,
 ) -> Option<String> {
     let mut configs = topic.configs.iter();
-    let mark = configs.find(|it| {
-        &*it.name == Undelete::OPTION
-            || sets_mark(&it.name, it.value.as_deref().unwrap_or_default())
-    })?;
+    let mark =
+        configs.find(|it| adopts_records(&it.name, it.value.as_deref().unwrap_or_default()))?;
     missing_permission(permissions, &mark.name)
 }
 

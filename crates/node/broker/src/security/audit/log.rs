@@ -1,6 +1,7 @@
 //! A node's audit log: event filtering, line format and destinations.
 
 mod http_events;
+mod stored_definitions;
 
 use super::event::{Caller, Event};
 use super::queue::{AuditBatch, AuditDestination, AuditQueue};

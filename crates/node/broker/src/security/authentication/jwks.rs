@@ -1,14 +1,16 @@
 //! Validates OAuth tokens with the identity provider's public keys (JWKS), read from a file or
 //! fetched over HTTPS or HTTP and refreshed.
 //!
-//! A token signed with an unknown key triggers a reload, rate-limited as configured.
+//! A file is read again when it is used, at most once a second. A URL is fetched periodically, and
+//! when a token names an unknown key.
 
 use crate::common::node_context::NodeContext;
-use keld_config::{ConnectionProtection, Properties, SslOptions, TokenOptions};
+use keld_config::TokenOptions;
 use keld_env::{Env, Monotonic};
 use keld_security::jaas::Login;
-use keld_security::jwt::{JsonWebKeySet, JwtValidationConfig, TokenOwner};
+use keld_security::jwt::{InvalidKeySet, JsonWebKeySet, JwtValidationConfig, TokenOwner};
 use keld_transport::https::Document;
+use keld_transport::provider_tls;
 use keld_transport::tls::InvalidSecurityConfig;
 use keld_types::Backoff;
 use std::path::{Path, PathBuf};
@@ -78,10 +80,11 @@ impl JwksValidator {
             audiences: options.audiences.clone(),
             user_claim: options.user_claim.clone(),
             groups_claim: options.groups_claim.clone(),
+            has_strict_groups: options.has_strict_groups,
             clock_skew_ms: i64::from(options.clock_skew_seconds) * 1000,
         };
         if let Some(file) = file_of(url) {
-            let known = read(env, &file).map_err(InvalidSecurityConfig)?;
+            let known = read(env, &file, JsonWebKeySet::parse).map_err(InvalidSecurityConfig)?;
             return Ok(Self {
                 rules,
                 source: KeySource::File(file),
@@ -97,7 +100,7 @@ impl JwksValidator {
             );
         }
         let bytes_max = usize::try_from(KEYS_BYTES_MAX).unwrap_or(usize::MAX);
-        let document = Document::new(env, url, &protection(login)?, bytes_max).map_err(named)?;
+        let document = Document::new(env, url, &provider_tls(login)?, bytes_max).map_err(named)?;
         let (known, wanted) = (Arc::<Mutex<LoadedKeys>>::default(), Arc::<Notify>::default());
         let time = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0).max(1));
         let refresher = JwksRefresher {
@@ -126,41 +129,32 @@ impl JwksValidator {
     /// Validates an OAuth bearer token and returns its owner. An error message is meant for the
     /// broker's log, not for the client.
     pub(super) fn check(&self, env: &Env, token: &str) -> Result<TokenOwner, String> {
-        let now_ms = env.clock.wall_ms();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let check = |keys: &JsonWebKeySet| {
-            keys.check(token, &self.rules, now_ms).map_err(|error| error.to_string())
-        };
-        let first = check(&known.keys);
-        if first.is_ok() {
-            return first;
-        }
-        let file = match &self.source {
-            KeySource::File(file) => file,
-            KeySource::Web { wanted, .. } => {
-                if known.keys.lacks_key_of(token) {
-                    wanted.notify_one();
-                }
-                return first;
-            }
-        };
+        // Before the check, so that a withdrawn key stops working as promptly as a new one starts.
         let now = env.clock.monotonic();
-        if now.saturating_sub(known.loaded_at) < FILE_RELOAD_INTERVAL {
-            return first;
-        }
-        // The provider may have a new key.
-        known.loaded_at = now;
-        match read(env, file) {
-            Ok(read) if read.content != known.content => {
-                *known = read;
-                check(&known.keys)
-            }
-            Ok(_) => first,
-            Err(error) => {
-                tracing::error!(error, "cannot refresh the JWKS; the previous keys stay in effect");
-                first
+        if let KeySource::File(file) = &self.source
+            && now.saturating_sub(known.loaded_at) >= FILE_RELOAD_INTERVAL
+        {
+            known.loaded_at = now;
+            match read(env, file, refreshed_keys) {
+                Ok(read) => *known = read,
+                Err(error) => {
+                    tracing::error!(
+                        error,
+                        "cannot refresh the JWKS; the previous keys stay in effect"
+                    );
+                }
             }
         }
+
+        let owner = known.keys.check(token, &self.rules, env.clock.wall_ms());
+        if let KeySource::Web { wanted, .. } = &self.source
+            && owner.is_err()
+            && known.keys.lacks_key_of(token)
+        {
+            wanted.notify_one();
+        }
+        owner.map_err(|error| error.to_string())
     }
 }
 
@@ -199,14 +193,19 @@ impl JwksRefresher {
     async fn refresh(&self) -> Result<(), String> {
         let content =
             self.document.get(REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
-        let keys = JsonWebKeySet::parse(&String::from_utf8_lossy(&content))
+        let keys = refreshed_keys(&String::from_utf8_lossy(&content))
             .map_err(|error| error.to_string())?;
+        let has_none = keys.is_empty();
         let loaded_at = self.env.clock.monotonic();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.content != content {
             tracing::info!(url = self.url, "JWKS refreshed");
         }
         *known = LoadedKeys { content, keys, loaded_at };
+        if has_none {
+            // Keep asking, because a token without a key ID would not trigger a refresh.
+            self.wanted.notify_one();
+        }
         Ok(())
     }
 }
@@ -249,27 +248,27 @@ fn file_of(url: &str) -> Option<PathBuf> {
     Some(PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
 }
 
-/// The TLS options for connections to the OAuth identity provider: the `ssl.*` options of the JAAS
-/// configuration `login`, or else the system's CAs.
-fn protection(login: Option<&Login>) -> Result<SslOptions, InvalidSecurityConfig> {
-    let mut properties = Properties::default();
-    for (name, value) in login.into_iter().flat_map(Login::options) {
-        if name.starts_with("ssl.") {
-            properties.set(name, value);
+/// Parses a key set that replaces another. One without a usable key withdraws all of them.
+fn refreshed_keys(text: &str) -> Result<JsonWebKeySet, InvalidKeySet> {
+    match JsonWebKeySet::parse(text) {
+        Err(error @ InvalidKeySet::NoSupportedKey(_)) => {
+            tracing::error!(%error, "rejecting all OAuth tokens");
+            Ok(JsonWebKeySet::default())
         }
+        parsed => parsed,
     }
-    let protection = ConnectionProtection::from_properties(&properties);
-    protection
-        .map(|protection| protection.ssl)
-        .map_err(|error| InvalidSecurityConfig(format!("oauthbearer.sasl.jaas.config: {error}")))
 }
 
-fn read(env: &Env, file: &Path) -> Result<LoadedKeys, String> {
+fn read(
+    env: &Env,
+    file: &Path,
+    parse: fn(&str) -> Result<JsonWebKeySet, InvalidKeySet>,
+) -> Result<LoadedKeys, String> {
     let named = |error: String| format!("{URL}=file://{}: {error}", file.display());
     let content =
         env.disk.read_file(file, KEYS_BYTES_MAX).map_err(|error| named(error.to_string()))?;
-    let keys = JsonWebKeySet::parse(&String::from_utf8_lossy(&content))
-        .map_err(|error| named(error.to_string()))?;
+    let keys =
+        parse(&String::from_utf8_lossy(&content)).map_err(|error| named(error.to_string()))?;
     Ok(LoadedKeys { content, keys, loaded_at: env.clock.monotonic() })
 }
 

@@ -138,22 +138,70 @@ fn a_broker_creates_mirrors_but_a_forwarded_client_does_not() {
 }
 
 #[test]
-fn a_streams_topology_cannot_create_a_mirror() {
+fn a_streams_topology_cannot_take_over_other_records() {
     use wire::streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology};
     let world = World::new(&AUTHORIZER);
     world.grant(&[Op::Alter]);
     world.enable("streams.version");
     world.grant(&[]);
-    let mark = KeyValue { key: MIRROR_LINK.into(), value: "w".into(), ..Default::default() };
-    let changelog =
-        TopicInfo { name: NAME.into(), topic_configs: vec![mark], ..Default::default() };
-    let subtopology = Subtopology { state_changelog_topics: vec![changelog], ..Default::default() };
-    let request = wire::StreamsGroupHeartbeatRequest {
-        group_id: NAME.into(),
-        topology: Some(Topology { subtopologies: vec![subtopology], ..Default::default() }),
+    let deleted = format!("{}:10", keld_types::Uuid::from_parts(1, 2));
+    for (key, value) in
+        [(MIRROR_LINK, "w"), ("keld.undelete", deleted.as_str()), ("keld.remote.origin", "a:b")]
+    {
+        let option = KeyValue { key: key.into(), value: value.into(), ..Default::default() };
+        let topics = vec![TopicInfo {
+            name: NAME.into(),
+            topic_configs: vec![option],
+            ..Default::default()
+        }];
+        for subtopology in [
+            Subtopology { state_changelog_topics: topics.clone(), ..Default::default() },
+            Subtopology { repartition_source_topics: topics, ..Default::default() },
+        ] {
+            let request = wire::StreamsGroupHeartbeatRequest {
+                group_id: NAME.into(),
+                topology: Some(Topology { subtopologies: vec![subtopology], ..Default::default() }),
+                ..Default::default()
+            };
+            let response = world.call_at(BROKER, request, 0);
+            assert_eq!(response.error_code, ErrorCode::STREAMS_INVALID_TOPOLOGY);
+            assert!(response.error_message.is_some_and(|it| it.contains(key)), "{key}");
+        }
+    }
+}
+
+#[test]
+fn with_protection_a_topic_quota_requires_alter_configs_on_the_cluster() {
+    let world = World::new(&[AUTHORIZER[0], ("keld.acl.protection.enable", "true")]);
+    let quota = "keld.producer.byte.rate";
+    world.create(NAME, 1, &[(quota, "1000")]);
+    world.grant(&[]);
+    let other = ("retention.ms", Some("5"));
+    assert_eq!(world.alter_some(TOPIC, NAME, &[(quota, None)]), REFUSED);
+    assert_eq!(world.replace_all(TOPIC, NAME, &[other]), REFUSED, "removal by omission");
+    assert_eq!(world.replace_all(TOPIC, NAME, &[(quota, Some("1000")), other]), ErrorCode::NONE);
+
+    world.grant(&[Op::AlterConfigs]);
+    assert_eq!(world.alter_some(TOPIC, NAME, &[(quota, None)]), ErrorCode::NONE);
+}
+
+#[test]
+fn repeating_a_topic_does_not_multiply_a_describe_configs_response() {
+    use wire::describe_configs_request::DescribeConfigsResource;
+    let world = World::new(&[]);
+    world.create(NAME, 1, &[]);
+    let topic = DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: NAME.into(),
         ..Default::default()
     };
-    assert_eq!(world.call_at(BROKER, request, 0).error_code, ErrorCode::STREAMS_INVALID_TOPOLOGY);
+    let request =
+        wire::DescribeConfigsRequest { resources: vec![topic; 4000], ..Default::default() };
+    let results = world.call_at(BROKER, request, 4).results;
+    assert_eq!(results.len(), 4000);
+    assert_eq!(results[1].configs, results[0].configs);
+    assert_eq!(results[3999].error_code, ErrorCode::INVALID_REQUEST);
+    assert!(results.iter().map(|it| it.configs.len()).sum::<usize>() < 33_000);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Authentication, ACLs and the audit log of the HTTP endpoints.
 
+mod callers;
+mod connection_limits;
 mod node;
 mod route_permissions;
 

@@ -1,6 +1,7 @@
 //! DescribeConfigs: every option of a topic, broker, group or client-metrics subscription.
 
 use super::AdminApi;
+use super::schema_query::SchemaQuery;
 use crate::common::error_codes::INVALID_REQUEST;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
@@ -20,7 +21,12 @@ use keld_wire::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use keld_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The number of entries that a response may have, besides the first description of each topic. The
+/// size of the cluster bounds those, but a request can repeat a resource or invent group names.
+const EXTRA_ENTRIES_MAX: usize = 32_768;
 
 /// The error code and message for one config resource of a DescribeConfigs request.
 type ResourceError = (ErrorCode, String);
@@ -30,6 +36,15 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> Reply {
+    if let Some(query) = SchemaQuery::of(&request) {
+        let api = Arc::clone(api);
+        let context = context.clone();
+        return Reply::later(async move {
+            let key = query.key.clone();
+            let values = query.run(&api, &context).await;
+            respond(&request, entries(&key, values.into_iter()))
+        });
+    }
     if let Some(name) = own_name(api, &request) {
         // A status is ready at once, and may be asked for next to other resources.
         match LinkQuery::parse(name) {
@@ -62,12 +77,22 @@ pub(crate) fn handle(
     // As in Kafka, one unknown resource type fails the whole request with the generic message.
     let request_error =
         unexpected.map(|_| (ErrorCode::INVALID_REQUEST, INVALID_REQUEST.to_owned()));
+    let mut topics = BTreeSet::new();
+    let mut extra_entries = 0;
     let results = request.resources.iter().map(|resource| {
+        let is_extra = resource.resource_type != ConfigResourceType::Topic.id()
+            || !topics.insert(resource.resource_name.as_str());
         let described = match &request_error {
             Some(refusal) => Err(refusal.clone()),
+            None if is_extra && extra_entries >= EXTRA_ENTRIES_MAX => {
+                Err(invalid("Too many resources in one request".to_owned()))
+            }
             None => describe_resource(api, resource),
         };
-        result(resource, described, request.include_synonyms, request.include_documentation)
+        let result =
+            result(resource, described, request.include_synonyms, request.include_documentation);
+        extra_entries += if is_extra { result.configs.len() } else { 0 };
+        result
     });
     let results = results.collect();
     DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()

@@ -43,6 +43,9 @@ pub(crate) fn serve(
     if let Some(impersonation) = keld_transport::impersonation::requested(&request) {
         return Ok(super::impersonation::handle(api, context, session, impersonation));
     }
+    if let Some(claim) = keld_transport::caller_address::CallerAddress::requested(&request) {
+        return Ok(super::impersonation::take_address(api, session, &claim));
+    }
     if context.version >= 3 && is_valid(&request) {
         let software = ClientSoftware {
             name: request.client_software_name.as_str().into(),

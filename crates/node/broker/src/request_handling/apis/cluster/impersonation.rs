@@ -3,12 +3,15 @@
 //!
 //! The caller must be a registered broker, so no client can choose its name in quotas or in the
 //! audit log. It must also be a super user, so the switch never gains a permission.
+//!
+//! A connection can also take the address of that user (`keld_transport::caller_address`).
 
 use super::ClusterApi;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use keld_net::Session;
 use keld_security::sasl::constant_time_eq;
+use keld_transport::caller_address::{self, CallerAddress};
 use keld_transport::impersonation::{Impersonation, confirmation};
 use keld_types::{AuthMethod, ErrorCode, Uuid};
 use keld_wire::messages::ApiVersionsResponse;
@@ -29,6 +32,23 @@ pub(super) fn handle(
     // The broker has not seen the user's credentials, so it issues no delegation token.
     (session.principal, session.proof) = (principal, AuthMethod::None);
     confirmation().into()
+}
+
+/// Makes the connection count as coming from the claimed address, if a registered broker claims it.
+pub(super) fn take_address(
+    api: &ClusterApi,
+    session: &mut Session,
+    claim: &CallerAddress,
+) -> Reply {
+    let image = api.node_context.image_now();
+    let proven = image.brokers.values().find_map(|broker| claim.proven_by(broker.incarnation_id));
+    let Some(address) = proven else {
+        let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        return ApiVersionsResponse { error_code, ..ApiVersionsResponse::default() }.into();
+    };
+
+    session.peer.set_ip(address);
+    caller_address::confirmation().into()
 }
 
 fn is_allowed(api: &ClusterApi, context: &RequestContext, incarnation_id: Uuid) -> bool {

@@ -5,8 +5,8 @@ use super::GroupsApi;
 use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::request_handling::authorization::topic_options::adopts_records;
 use keld_coordinator::Reply as GroupReply;
-use keld_links::sets_mark;
 use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
@@ -27,7 +27,7 @@ pub(crate) fn handle(
         return error(ErrorCode::UNSUPPORTED_VERSION).into();
     }
     if let Some(message) =
-        request.topology.as_ref().and_then(|it| misnamed(it).or_else(|| mirror_option(it)))
+        request.topology.as_ref().and_then(|it| misnamed(it).or_else(|| privileged_option(it)))
     {
         return StreamsGroupHeartbeatResponse {
             error_message: Some(Str::from(message)),
@@ -54,7 +54,12 @@ fn response(
     reply: GroupReply,
 ) -> StreamsGroupHeartbeatResponse {
     match reply {
-        GroupReply::StreamsGroupHeartbeat(mut response, topics) => {
+        GroupReply::StreamsGroupHeartbeat(mut response, mut topics) => {
+            // The group may have stored its topology under a release that accepted these options.
+            for topic in &mut topics {
+                let configs = &mut topic.configs;
+                configs.retain(|it| !adopts_records(&it.name, it.value.as_deref().unwrap_or("")));
+            }
             match not_allowed(context, &topics) {
                 Some(names) => {
                     let detail = format!("Unauthorized to CREATE on topics {names}.");
@@ -89,16 +94,19 @@ fn error(error_code: ErrorCode) -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse { error_code, ..StreamsGroupHeartbeatResponse::default() }
 }
 
-/// Returns an error message if a Streams topology's configs would make one of its internal topics a
-/// cluster link mirror. The broker creates these topics under its own identity, so the
+/// Returns an error message if a Streams topology's configs would fill one of its internal topics
+/// with records from elsewhere. The broker creates these topics under its own identity, so the
 /// authorization of CreateTopics would not check the client.
-fn mirror_option(topology: &Topology) -> Option<String> {
+fn privileged_option(topology: &Topology) -> Option<String> {
     let subtopologies = topology.subtopologies.iter();
     let mut internal = subtopologies
         .flat_map(|it| it.repartition_source_topics.iter().chain(&it.state_changelog_topics));
     internal.find_map(|topic| {
-        let option = topic.topic_configs.iter().find(|it| sets_mark(&it.key, &it.value))?;
-        Some(format!("Internal topic {} cannot be a mirror: remove {}.", topic.name, option.key))
+        let option = topic.topic_configs.iter().find(|it| adopts_records(&it.key, &it.value))?;
+        Some(format!(
+            "Internal topic {} cannot take over other records: remove {}.",
+            topic.name, option.key
+        ))
     })
 }
 

@@ -1,8 +1,8 @@
-//! Audit events for the authorization of HTTP requests. Their `api` is `http:` and the endpoint.
+//! Audit events of HTTP requests. Their `api` is `http:` and the endpoint.
 
 use super::{AuditLog, what};
 use crate::security::audit::event::Event;
-use keld_http::access::Caller;
+use keld_http::access::{Caller, HttpChange};
 use keld_security::acl::{Action, Refusal};
 use serde_json::json;
 
@@ -22,6 +22,21 @@ impl AuditLog {
                 "repeated": (repeated > 0).then_some(repeated),
             });
             self.record("refusal", [caller_fields(caller), what(action), outcome]);
+        }
+    }
+
+    /// Writes an audit event for an HTTP request that changes something.
+    pub(crate) fn http_changed(&self, caller: Caller<'_>, change: HttpChange<'_>) {
+        let HttpChange { method, path, resource_type, resource, status } = change;
+        if self.config.changes {
+            let outcome = json!({
+                "request": format!("{method} {path}"),
+                "resource_type": resource_type,
+                "resource": resource,
+                "allowed": !matches!(status, 401 | 403),
+                "error": (status >= 400).then(|| format!("HTTP {status}")),
+            });
+            self.record("change", [caller_fields(caller), outcome]);
         }
     }
 

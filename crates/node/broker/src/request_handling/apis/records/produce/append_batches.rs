@@ -137,12 +137,21 @@ impl<'a> Producer<'a> {
                 let origin = AppendOrigin::Client;
                 let append = Append { batch: &batch, origin, acks, leader_epoch: None };
                 let result = held.append_at(&append, expected);
-                outcome(held, result)
+                outcome(held, result).inspect(|(held, _)| self.audit_append(held, &batch))
             });
             let response = self.respond(&entry, index, result, answer);
             entry.partition_responses.push(response);
         }
         answer.response.responses.push(entry);
+    }
+
+    /// Tells the audit log about a batch that was appended, because it may define pipes or schemas.
+    #[inline]
+    pub(super) fn audit_append(&self, partition: &Partition, batch: &RecordBatch) {
+        if let Some(audit) = &self.api.audit {
+            let topic = &partition.topic_partition().topic;
+            audit.produced(&self.context.caller(), self.context.client_id(), topic, batch);
+        }
     }
 
     /// Builds the Produce response for partition `index`, the next one of the topic `entry`. An

@@ -87,6 +87,9 @@ fn append_from(singles: &mut [CoalescedRequest<'_>], first: usize) {
     let results = partition.append_each(&batches);
     let same = singles.iter_mut().skip(first).filter(|single| is_same(single));
     for (single, result) in same.zip(results) {
+        if let (Ok(_), State::Prepared(ready)) = (&result, &single.state) {
+            single.producer.audit_append(&partition, &ready.batch);
+        }
         single.state = State::Done(outcome(Arc::clone(&partition), result));
     }
 }

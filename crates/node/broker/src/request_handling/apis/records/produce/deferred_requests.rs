@@ -149,7 +149,7 @@ impl Batches {
                         // Non-transactional batches need no verification.
                         false => Some(Ok(Verification::Unchecked)),
                     };
-                    append_one(ready, verification, context.version)
+                    append_one(&producer, ready, verification)
                 });
                 let response = producer.respond(&entry, index, result, &mut answer);
                 entry.partition_responses.push(response);
@@ -227,17 +227,18 @@ fn prepare(producer: &Producer<'_>, request: ProduceRequest) -> Vec<Topic> {
 }
 
 fn append_one(
+    producer: &Producer<'_>,
     ready: Prepared,
     verified: Option<VerificationResult>,
-    version: i16,
 ) -> Result<(Arc<Partition>, Appended), ProduceError> {
+    let version = producer.context.version;
     let Prepared { held, batch, acks } = ready;
     match verified {
         Some(Ok(verification)) => {
             let origin = AppendOrigin::Client;
             let append = Append { batch: &batch, origin, acks, leader_epoch: None };
             let result = verification.append(&held, &append);
-            outcome(held, result)
+            outcome(held, result).inspect(|(held, _)| producer.audit_append(held, &batch))
         }
         Some(Err(VerificationError::Partition(error))) => Err(ProduceError::by(&held, error)),
         Some(Err(VerificationError::Coordinator(code))) => Err(verification_error(code, version)),

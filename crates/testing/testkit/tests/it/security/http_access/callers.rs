@@ -1,0 +1,168 @@
+//! Wherever Keld acts for a user, the ACLs and the audit log see that user, and a denial is not
+//! shown as an absence.
+
+use super::node::HttpNode;
+use crate::security::fixture::{PASSWORD, keld};
+use keld_testkit::{eventually, free_port};
+use serde_json::{Value, json};
+use std::process::Command;
+
+const ALLOWED: &str = "127.0.0.8";
+const DENIED: &str = "127.0.0.9";
+
+#[test]
+fn permissions_and_audit_events_follow_the_user() {
+    let node = HttpNode::start(&[
+        ("keld.http.access.control", "all"),
+        ("keld.acl.protection.enable", "true"),
+        ("offsets.topic.num.partitions", "1"),
+    ]);
+    node.create_examples();
+    node.run(&["acl", "add", "anna", "all", "-t", "orders", "-g", "shop"]);
+    a_tenant_gets_only_the_schemas_of_her_topics(&node);
+    acl_hosts_see_the_http_client(&node);
+    hidden_topics_are_not_taken_for_absent(&node);
+    wildcards_do_not_cover_protected_topics(&node);
+    pipes_and_schemas_are_audited(&node);
+}
+
+/// Runs a `keld` command as a SASL/PLAIN user.
+fn run_as(node: &HttpNode, user: &str, words: &[&str]) -> (bool, String) {
+    let settings = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.username={user}\nsasl.password={PASSWORD}\n\
+         sasl.mechanism=PLAIN"
+    );
+    let file = node.secured.file("user.properties", &settings);
+    keld(&[words, &["-b", &node.secured.address("OPEN"), "--command-config", &file]].concat())
+}
+
+/// Sends a request to the REST proxy from the address `from`, and returns the body and the status.
+fn rest(node: &HttpNode, from: &str, login: &str, path: &str, body: Option<Value>) -> String {
+    let mut curl = Command::new("curl");
+    curl.args(["-s", "-m", "60", "--noproxy", "*", "-w", " %{http_code}", "--interface", from]);
+    curl.args(["-H", &format!("Authorization: {login}"), &format!("{}{path}", node.http)]);
+    if let Some(body) = body {
+        let kind = if path.starts_with("/v3") { "json" } else { "vnd.kafka.v2+json" };
+        curl.args(["-H", &format!("Content-Type: application/{kind}"), "-d", &body.to_string()]);
+    }
+    String::from_utf8_lossy(&curl.output().expect("curl runs").stdout).into_owned()
+}
+
+#[track_caller]
+fn await_audit_event(node: &HttpNode, wanted: &Value) {
+    let fields = wanted.as_object().expect("an object");
+    eventually("the audit log has the event", || {
+        let text = std::fs::read_to_string(node.audit_file()).unwrap_or_default();
+        let mut events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let is_found = events.any(|event| fields.iter().all(|(name, value)| event[name] == *value));
+        is_found.then_some(()).ok_or_else(|| format!("{wanted} is not in\n{text}"))
+    });
+}
+
+fn a_tenant_gets_only_the_schemas_of_her_topics(node: &HttpNode) {
+    // The schema is larger than one value of a DescribeConfigs response.
+    let schema = json!({ "type": "record", "name": "Order", "doc": "é".repeat(20_000),
+        "fields": [{ "name": "total", "type": "int" }] });
+    let file = node.secured.file("order.avsc", &schema.to_string());
+    node.run(&["schema", "register", "orders-value", &file]);
+    let rows = node.secured.file("orders.csv", "total\n7\n");
+    let (is_good, output) =
+        run_as(node, "anna", &["produce", "orders", "--format", "csv", "--file", &rows]);
+    assert!(is_good, "{output}");
+    let stored = node.run(&["consume", "orders", "-o", "beginning", "-e"]);
+    assert!(stored.starts_with("\0\0\0\0\x02\x0e"), "{stored:?}");
+
+    // A value that names the schema of `payroll` does not reveal its field names.
+    let foreign = node.secured.file("foreign", "\0\0\0\0\x01\x02\n");
+    node.run(&["produce", "orders", "--file", &foreign]);
+    let consume = ["consume", "orders", "-o", "beginning", "-e", "--value-format", "avro"];
+    let (_, output) = run_as(node, "anna", &consume);
+    assert!(output.contains(r#"{"total":7}"#), "{output}");
+    assert!(
+        output.contains("not authorized to read schema 1") && !output.contains("salary"),
+        "{output}"
+    );
+}
+
+fn acl_hosts_see_the_http_client(node: &HttpNode) {
+    node.run(&["acl", "add", "anna", "read", "-t", "orders", "--deny", "--host", DENIED]);
+    let password = node.login("anna").expect("a login");
+    let token = format!("Bearer {}", node.secured.issuer.token("anna"));
+    for login in [&password, &token] {
+        let read =
+            |from| rest(node, from, login, "/topics/orders/partitions/0/records?offset=0", None);
+        assert!(read(ALLOWED).contains("\"offset\""), "{}", read(ALLOWED));
+        assert!(!read(DENIED).contains("\"offset\""), "{}", read(DENIED));
+    }
+    await_audit_event(node, &json!({ "event": "refusal", "api": "Fetch", "host": DENIED }));
+
+    let call = |from, path: &str, body| {
+        rest(node, from, &password, &format!("/consumers/shop{path}"), body)
+    };
+    let created = call(ALLOWED, "", Some(json!({ "name": "c", "auto.offset.reset": "earliest" })));
+    assert!(created.ends_with(" 200"), "{created}");
+    let partitions = json!({ "partitions": [{ "topic": "orders", "partition": 0 }] });
+    assert!(call(ALLOWED, "/instances/c/assignments", Some(partitions)).ends_with(" 204"));
+    for (from, status) in [(DENIED, " 403"), (ALLOWED, " 200")] {
+        let polled = call(from, "/instances/c/records?timeout=30000", None);
+        assert!(polled.ends_with(status), "{from}: {polled}");
+        assert_eq!(polled.contains("\"offset\""), from == ALLOWED, "{polled}");
+    }
+
+    let malformed = ["acl", "add", "anna", "read", "-t", "orders", "--deny", "--host", "10.0.0/8"];
+    let (is_good, output) = run_as(node, "admin", &malformed);
+    assert!(!is_good && output.contains("10.0.0/8"), "{output}");
+}
+
+fn hidden_topics_are_not_taken_for_absent(node: &HttpNode) {
+    node.run(&["acl", "add", "stranger", "all", "--cluster"]);
+    let (is_good, output) = run_as(node, "stranger", &["cluster", "drain", "1"]);
+    assert!(!is_good && output.contains("that this user may not describe"), "{output}");
+    let (is_good, output) = run_as(node, "stranger", &["pipe", "list"]);
+    assert!(!is_good && output.contains("__keld_pipes"), "{output}");
+
+    let health = |user| {
+        let (_, output) = run_as(node, user, &["cluster", "health", "-o", "json"]);
+        serde_json::from_str::<Value>(&output).expect("JSON")["partial"].clone()
+    };
+    assert_eq!(["stranger", "anna", "admin"].map(health), [true, true, false]);
+    node.run(&["acl", "add", "stranger", "describe", "-t", "*"]);
+    assert_eq!(health("stranger"), false);
+}
+
+fn wildcards_do_not_cover_protected_topics(node: &HttpNode) {
+    node.run(&["acl", "add", "stranger", "all", "-t", "*", "-t", "__keld*"]);
+    let list = || run_as(node, "stranger", &["pipe", "list"]);
+    assert!(!list().0, "{}", list().1);
+    node.run(&["acl", "add", "stranger", "read", "-t", "__keld_pipes"]);
+    assert!(list().1.contains("payroll-web"), "{}", list().1);
+}
+
+fn pipes_and_schemas_are_audited(node: &HttpNode) {
+    let (is_good, output) = run_as(node, "admin", &["pipe", "pause", "payroll-web"]);
+    assert!(is_good, "{output}");
+    assert_eq!(node.registry_as("anna", "DELETE", "/subjects/orders-value", "").status, 200);
+    assert_eq!(node.registry_as("anna", "DELETE", "/subjects/payroll-value", "").status, 403);
+
+    let token = "T0123456789abcdefghij";
+    let url = format!("http://127.0.0.1:{}/hooks/{token}", free_port().expect("a port"));
+    let config = json!({ "connector.class": "HttpSink", "topics": "orders", "sink.url": url });
+    let body = json!({ "name": "hook", "config": config }).to_string();
+    let login = node.login("admin");
+    let created = super::node::send(&node.connect, "POST", "/connectors", login.as_deref(), &body);
+    assert!(created.status == 201 && created.body.contains("/hooks/(hidden)"), "{created:?}");
+
+    for (principal, api, resource, allowed) in [
+        ("User:admin", "Produce", "payroll-web", true),
+        ("User:admin", "http:connect", "hook", true),
+        ("User:ANONYMOUS", "Produce", "orders-value", true),
+        ("User:anna", "http:registry", "orders-value", true),
+        ("User:anna", "http:registry", "payroll-value", false),
+    ] {
+        let event = json!({ "event": "change", "principal": principal, "api": api,
+            "resource": resource, "allowed": allowed });
+        await_audit_event(node, &event);
+    }
+    let events = std::fs::read_to_string(node.audit_file()).expect("the audit log");
+    assert!(!events.contains(token), "{events}");
+}
