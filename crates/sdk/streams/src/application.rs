@@ -10,9 +10,12 @@ mod changelog_reader;
 mod global_tables;
 mod http_server;
 mod instance_state;
+mod manifest;
+mod partition_counts;
 mod queries;
 mod restore;
 mod settings;
+mod topic_configs;
 mod topic_layout;
 mod worker;
 
@@ -36,6 +39,11 @@ use tokio::sync::{oneshot, watch};
 use topic_layout::Layout;
 use worker::Worker;
 
+/// The safe way to start over, for error messages. Deleting only the state restarts every aggregate
+/// from zero, and deleting only the group counts every record twice.
+const RESET_ADVICE: &str = "stop all instances and run `keld kafka-streams-application-reset \
+    --application-id ID --input-topics TOPICS`, which deletes the state and rewinds the inputs";
+
 /// Why an application failed to start or stopped.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -47,6 +55,18 @@ pub enum ApplicationError {
     /// application ID.
     #[error("{0}")]
     Topics(String),
+    /// An input topic has more partitions than when the application started. The next start reads
+    /// them, or explains why the state does not allow that.
+    #[error("topic {topic} has grown from {before} to {now} partitions: restart the application")]
+    #[non_exhaustive]
+    PartitionsAdded {
+        /// The input topic.
+        topic: String,
+        /// Its partition count when the application started.
+        before: i32,
+        /// Its current partition count.
+        now: i32,
+    },
     /// A request to the cluster failed permanently.
     #[error(transparent)]
     Client(#[from] ClientError),

@@ -98,6 +98,13 @@ impl Topology {
         self.plan().lifetimes.insert(name.to_owned(), lifetime);
     }
 
+    /// Like [`forget_after`](Self::forget_after), but a key expires only when the watermark is
+    /// `unchanged_for` past its last change. Requires [`use_watermarks`](Self::use_watermarks).
+    pub fn forget_behind_watermark(&self, name: &str, unchanged_for: Duration) {
+        self.forget_after(name, unchanged_for);
+        self.plan().watermarked.insert(name.to_owned());
+    }
+
     /// Closes windows by watermarks instead of stream time.
     ///
     /// A window then closes once every input partition has passed its end plus the grace period,

@@ -72,6 +72,12 @@ pub trait Data: Clone + Send + Sync + 'static {
     fn of_null() -> Result<Self, BadData> {
         Err(BadData::new("unexpected null: declare the type as an `Option`"))
     }
+
+    /// Names the serialized format. An application refuses to start if a store was written with
+    /// another name, so give your own type a new name when its old bytes would be misread.
+    fn format_name() -> String {
+        "custom".to_owned()
+    }
 }
 
 /// The type of a record's key or value: a [`Data`] type, or an `Option` of one to allow null.
@@ -149,6 +155,10 @@ macro_rules! as_json {
 }
 
 impl<T: Json> Data for T {
+    fn format_name() -> String {
+        T::schema().map_or("json", |_| "schema registry").to_owned()
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         match T::schema() {
             None => serde_json::to_writer(bytes, self).map_err(BadData::new),
@@ -169,6 +179,10 @@ impl<T: Json> Data for T {
 }
 
 impl Data for Value {
+    fn format_name() -> String {
+        "json".to_owned()
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         serde_json::to_writer(bytes, self).map_err(BadData::new)
     }
@@ -181,6 +195,10 @@ impl Data for Value {
 }
 
 impl Data for String {
+    fn format_name() -> String {
+        "string".to_owned()
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.extend_from_slice(self.as_bytes());
         Ok(())
@@ -202,6 +220,10 @@ impl Data for String {
 }
 
 impl Data for Bytes {
+    fn format_name() -> String {
+        "bytes".to_owned()
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.extend_from_slice(self);
         Ok(())
@@ -214,6 +236,10 @@ impl Data for Bytes {
 
 /// Serializes as zero bytes, and deserializes from anything, including null.
 impl Data for () {
+    fn format_name() -> String {
+        "()".to_owned()
+    }
+
     fn write(&self, _bytes: &mut Vec<u8>) -> Result<(), BadData> {
         Ok(())
     }
@@ -238,6 +264,10 @@ impl Data for () {
 macro_rules! numbers {
     ($($number:ty)*) => { $(
         impl Data for $number {
+            fn format_name() -> String {
+                stringify!($number).to_owned()
+            }
+
             fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
                 bytes.extend_from_slice(&self.to_be_bytes());
                 Ok(())
@@ -268,6 +298,10 @@ numbers!(i32 u32 i64 u64 f64);
 /// Serializes a pair, such as a composite key, as the first element's length (4 bytes, big-endian)
 /// followed by both elements. Kafka has no equivalent serializer.
 impl<A: Data, B: Data> Data for (A, B) {
+    fn format_name() -> String {
+        format!("({}, {})", A::format_name(), B::format_name())
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         write_part(&self.0, bytes)?;
         self.1.write(bytes)
@@ -293,6 +327,10 @@ impl<A: Data, B: Data> Data for (A, B) {
 /// A list: each element is prefixed with its length (4 bytes, big-endian). Kafka has no equivalent
 /// serializer.
 impl<T: Data> Data for Vec<T> {
+    fn format_name() -> String {
+        format!("[{}]", T::format_name())
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         self.iter().try_for_each(|part| write_part(part, bytes))
     }

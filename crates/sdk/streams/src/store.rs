@@ -25,6 +25,9 @@ use std::collections::BTreeMap;
 /// scan. No real key starts with 64 `0xff` bytes.
 pub(crate) const KEYS_END: &[u8] = &[u8::MAX; 64];
 
+/// The longest key of `fjall`, without the byte that precedes each key there.
+pub(crate) const DISK_KEY_BYTES_MAX: usize = u16::MAX as usize - 1;
+
 /// The approximate bytes of memory that a state store needs per entry, in addition to the heap
 /// allocations of its key and value.
 const SLOT_BYTES: usize = 144;
@@ -256,10 +259,10 @@ impl Store {
     /// the record is only buffered for the next disk write, and the store must not be read before
     /// [`end_restore`](Self::end_restore).
     pub(crate) fn restore(&mut self, key: &[u8], entry: Option<(i64, &[u8])>) {
-        if let Some((time, _)) = entry {
+        if let Some((time, value)) = entry {
             let number = key.last_chunk::<4>().map_or(0, |last| u32::from_be_bytes(*last));
             let counters = &mut self.counters;
-            counters.seen = counters.seen.max(time);
+            counters.seen = counters.seen.max(self.shape.kind.record_time(time, value));
             if let Kind::Windows { .. } = self.shape.kind {
                 counters.number = counters.number.max(number);
             }
@@ -354,6 +357,11 @@ impl Store {
         let before = self.counters.seen;
         self.counters.seen = before.max(time);
         (before, self.counters.seen)
+    }
+
+    /// Whether the store can hold `key`. The files on disk limit the length of keys.
+    pub(crate) fn accepts_key(&self, key: &[u8]) -> bool {
+        key.len() <= DISK_KEY_BYTES_MAX || self.keyspace.is_none()
     }
 
     /// Makes a restored window store follow a watermark. Without a `persisted` one, the store is

@@ -8,6 +8,7 @@ use crate::task_state::{
     Counts, Failure, Globals, OutputRecord, Source, State, StateError, StoreId, TaskConfig,
 };
 use crate::topology_graph::{Every, Plan, Punctuation};
+use crate::watermark::UNKNOWN;
 use crate::window::millis;
 use std::sync::Arc;
 use std::time::Duration;
@@ -136,6 +137,9 @@ impl Task {
             let persisted = self.state.get::<i64>(watermark_store, WATERMARK_KEY)?;
             self.state.store_mut(windows.store).load_watermark(persisted.map(|(_, it)| it));
         }
+        for store in self.plan.watermarked_stores() {
+            self.state.store_mut(store).load_watermark(Some(UNKNOWN));
+        }
         Ok(())
     }
 
@@ -159,6 +163,9 @@ impl Task {
             }
             let done = (windows.close)(state, before, now);
             settle(state, done)?;
+        }
+        for store in plan.watermarked_stores().filter(|store| stores.contains(store)) {
+            state.store_mut(store).advance_watermark(watermark);
         }
         Ok(())
     }

@@ -3,13 +3,16 @@
 //! Operators are shared by all tasks and hold no state themselves.
 
 use crate::serdes::{BadData, Data};
-use crate::store::{DiskError, Entry, Kind, Raw, Store, StoreOptions};
+use crate::store::{DISK_KEY_BYTES_MAX, DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
 use keld_record::Header;
 use keld_types::TopicName;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The longest error message in a dead letter. Deserializers can quote the whole value.
+const REASON_CHARS_MAX: usize = 4096;
 
 /// The index of a state store in the topology's list of stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -52,7 +55,7 @@ impl From<StateError> for Failure {
 pub(crate) enum StateError {
     /// A value in a state store cannot be deserialized as the type that the topology declares.
     #[error(
-        "the state of `{store}` cannot be read: {reason}; if its type has changed, rename the operator"
+        "the state of `{store}` cannot be read: {reason}; if its type has changed, change it back, or reset the application with `keld kafka-streams-application-reset`"
     )]
     Type { store: String, reason: BadData },
     /// The state store's files on the local disk are corrupt. The store can be restored from the
@@ -133,6 +136,18 @@ pub(crate) struct TaskConfig {
     pub(crate) emits_on_commit: bool,
     /// Whether late records go to the dead-letter topic.
     pub(crate) keeps_late: bool,
+    /// The largest output record, if there is a limit.
+    pub(crate) record_bytes_max: Option<usize>,
+}
+
+impl TaskConfig {
+    /// The size of `record` in bytes, if it exceeds the limit.
+    fn excessive_size(self, record: &OutputRecord) -> Option<usize> {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
+        let size = length(&record.key) + length(&record.value) + headers.sum::<usize>();
+        self.record_bytes_max.is_some_and(|max| size > max).then_some(size)
+    }
 }
 
 /// The mutable state of one stream task, including its state stores and the current input record.
@@ -265,6 +280,14 @@ impl State {
         time: i64,
         value: &V,
     ) -> Result<(), BadData> {
+        if !self.stores[id.0].accepts_key(key) {
+            return Err(BadData::new(format_args!(
+                "a key of `{}` has {} bytes, but the limit is {DISK_KEY_BYTES_MAX}",
+                self.names[id.0],
+                key.len()
+            )));
+        }
+
         self.scratch.clear();
         value.write(&mut self.scratch)?;
         self.stores[id.0].put(key, time, &self.scratch);
@@ -278,9 +301,16 @@ impl State {
         key: Option<Bytes>,
         value: Option<Bytes>,
         timestamp: i64,
-    ) {
+    ) -> Result<(), Failure> {
         let headers = self.source.as_ref().map(|source| source.headers.clone()).unwrap_or_default();
-        self.written.push(OutputRecord { sink: Some(sink), key, value, timestamp, headers });
+        let record = OutputRecord { sink: Some(sink), key, value, timestamp, headers };
+        if let Some(size) = self.config.excessive_size(&record) {
+            let reason = format!("the output record of {size} bytes exceeds `record_bytes_max`");
+            return Err(Failure::Record(reason));
+        }
+
+        self.written.push(record);
+        Ok(())
     }
 
     /// Counts the current input record as late, because its window has closed. If the application
@@ -310,7 +340,7 @@ impl State {
         let Source { topic, partition, offset, .. } = source;
         let mut headers = source.headers.clone();
         for (name, value) in [
-            ("__streams.errors.message", reason.to_owned()),
+            ("__streams.errors.message", reason.chars().take(REASON_CHARS_MAX).collect()),
             ("__streams.errors.topic", topic.to_string()),
             ("__streams.errors.partition", partition.to_string()),
             ("__streams.errors.offset", offset.to_string()),
@@ -319,12 +349,14 @@ impl State {
         }
         // Brokers reject timestamps far in the future, which may be why this record failed.
         let timestamp = source.timestamp.clamp(0, self.wall_ms.max(0));
-        self.written.push(OutputRecord {
-            sink: None,
-            key: source.key.clone(),
-            value: source.value.clone(),
-            timestamp,
-            headers,
-        });
+        let (key, value) = (source.key.clone(), source.value.clone());
+        let mut record = OutputRecord { sink: None, key, value, timestamp, headers };
+        if let Some(size) = self.config.excessive_size(&record) {
+            // The position in the error headers still identifies the record.
+            (record.key, record.value) = (None, None);
+            record.headers.drain(..source.headers.len());
+            record.headers.push(Header::new("__streams.errors.omitted_bytes", size.to_string()));
+        }
+        self.written.push(record);
     }
 }

@@ -13,6 +13,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The name of the only operator with several inputs that does not match their keys.
+pub(crate) const MERGE: &str = "merge";
+
 /// The index of an operator in `Plan::nodes`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct NodeId(pub(crate) usize);
@@ -88,6 +91,8 @@ pub(crate) struct Types {
     pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
     /// The function that converts a state store key from JSON to its serialized bytes.
     pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
+    /// Names the serialized formats of the key and the value.
+    pub(crate) formats: fn() -> String,
 }
 
 impl Types {
@@ -100,6 +105,7 @@ impl Types {
             key: |bytes| K::read(bytes)?.to_json(),
             value: |bytes| V::read(bytes)?.to_json(),
             of_key: |json| encode(&K::of_json(json)?),
+            formats: <(K, V)>::format_name,
         }
     }
 
@@ -208,6 +214,8 @@ pub(crate) struct Plan {
     /// The time to live of the keys in each state store that has one, in milliseconds, by store
     /// name.
     pub(crate) lifetimes: BTreeMap<String, i64>,
+    /// The names of the stores whose time to live follows the watermark instead of stream time.
+    pub(crate) watermarked: BTreeSet<String>,
     /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
 }
@@ -310,6 +318,30 @@ impl Plan {
     pub(crate) fn readers_of(&self, topic: &Topic) -> Vec<usize> {
         let readers = self.readers.iter().enumerate();
         readers.filter(|(_, reader)| reader.topic == *topic).map(|(place, _)| place).collect()
+    }
+
+    /// Whether the records of `topic` reach a store or a join without being repartitioned, so that
+    /// each key must stay in its partition.
+    pub(crate) fn is_keyed(&self, topic: &Topic) -> bool {
+        let readers = self.readers.iter().filter(|reader| reader.topic == *topic);
+        let mut reached: BTreeSet<NodeId> = readers.map(|reader| reader.node).collect();
+
+        // An operator comes after its inputs.
+        for (index, node) in self.nodes.iter().enumerate() {
+            if node.inputs.iter().any(|input| reached.contains(input)) {
+                if node.inputs.len() > 1 && node.name != MERGE {
+                    return true;
+                }
+                reached.insert(NodeId(index));
+            }
+        }
+        self.stores.iter().any(|store| reached.contains(&store.node))
+    }
+
+    /// The stores whose time to live follows the watermark.
+    pub(crate) fn watermarked_stores(&self) -> impl Iterator<Item = StoreId> {
+        let stores = self.stores.iter().enumerate();
+        stores.filter(|(_, it)| self.watermarked.contains(&it.name)).map(|(at, _)| StoreId(at))
     }
 
     /// Splits the graph into subtopologies, ordered by their first operator.

@@ -27,6 +27,10 @@ pub struct Windowed<K> {
 }
 
 impl<K: Data> Data for Windowed<K> {
+    fn format_name() -> String {
+        format!("window of {}", K::format_name())
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         self.key.write(bytes)?;
         bytes.extend_from_slice(&self.window.end.to_be_bytes());

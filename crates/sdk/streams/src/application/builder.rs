@@ -150,6 +150,12 @@ impl SettingsBuilder {
         self
     }
 
+    /// The largest record that the application writes, in bytes, up to 1 GiB. Default: 32 MiB.
+    pub fn record_bytes_max(mut self, bytes: usize) -> Self {
+        self.settings.record_bytes_max = bytes;
+        self
+    }
+
     /// Validates the settings.
     pub fn build(self) -> Result<Settings, InvalidSettings> {
         let mut settings = self.settings;
@@ -166,6 +172,10 @@ impl SettingsBuilder {
         let rules = [
             (settings.threads > 0, "`threads` must be positive"),
             (settings.memory_bytes > 0, "`memory_bytes` must be positive"),
+            (
+                (1..=1 << 30).contains(&settings.record_bytes_max),
+                "`record_bytes_max` must be between 1 byte and 1 GiB",
+            ),
             (!settings.session_timeout.is_zero(), "`session.timeout.ms` must be positive"),
             (
                 settings.replication_factor.is_none_or(|replicas| replicas > 0),

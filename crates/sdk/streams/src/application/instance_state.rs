@@ -245,6 +245,7 @@ impl Process {
         TaskConfig {
             emits_on_commit: self.settings.updates == super::Updates::Last,
             keeps_late: self.settings.keep_late,
+            record_bytes_max: Some(self.settings.record_bytes_max),
         }
     }
 

@@ -128,7 +128,7 @@ impl QueryRouter {
         let name = &layout.plan.stores[store.0].name;
         let place =
             layout.subtopology_of(store).ok_or_else(|| QueryError::Unknown(name.clone()))?;
-        let partitions = layout.subtopologies[place].partitions;
+        let partitions = layout.subtopologies[place].key_partitions;
         let partitions = match key.map(|key| partition_for_key(key, partitions)) {
             Some(one) => one.map(|one| one.get()..one.get() + 1).unwrap_or_default(),
             None => 0..partitions,

@@ -80,6 +80,9 @@ pub struct Settings {
     /// Whether the application stops if retention deletes input records before it has read them.
     /// Default: `false`, which logs a warning and continues with the oldest remaining record.
     pub fail_on_data_loss: bool,
+    /// The largest record that the application writes, in bytes. An input record whose output is
+    /// larger goes to the dead-letter topic. Default: 32 MiB.
+    pub record_bytes_max: usize,
 }
 
 impl Settings {
@@ -109,6 +112,12 @@ impl Settings {
             keep_late: false,
             ahead_max: Duration::from_secs(24 * 60 * 60),
             fail_on_data_loss: false,
+            record_bytes_max: 32 << 20,
         }
+    }
+
+    /// The size of a batch with one record of `record_bytes_max`, with room for its framing.
+    pub(super) fn batch_bytes_max(&self) -> usize {
+        self.record_bytes_max.saturating_add(64 << 10)
     }
 }

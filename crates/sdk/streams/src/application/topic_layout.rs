@@ -1,11 +1,14 @@
 //! Maps a topology onto a cluster: topic names, internal topics and task counts.
 
-use super::{ApplicationError, Settings};
+use super::manifest::{self, StoreRecord};
+use super::partition_counts::{self, ExistingTopics, await_partitions, partitions};
+use super::{ApplicationError, Settings, topic_configs};
+use crate::store::Kind;
 use crate::task_state::StoreId;
 use crate::topology_graph::{Log, Plan, Subtopology, Topic};
 use keld_client::{Admin, Client, ClusterMetadata, NewTopic, SubtopologySpec};
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
@@ -29,6 +32,9 @@ pub(super) struct SubtopologyLayout {
     pub(super) part: Subtopology,
     /// The subtopology's number of stream tasks. There is one task per input partition.
     pub(super) partitions: i32,
+    /// The number of partitions between which the keys of its stores are divided. It is lower than
+    /// `partitions` if an input that reaches no store has more.
+    pub(super) key_partitions: i32,
     /// The subtopology's input topics. Each entry has the topic as the topology refers to it, its
     /// actual name in the cluster and its partition count.
     pub(super) topics: Vec<(Topic, TopicName, i32)>,
@@ -55,6 +61,11 @@ pub(super) struct Layout {
     /// table's source topic.
     pub(super) logs: Vec<TopicName>,
     pub(super) dead_letters: TopicName,
+    /// Whether added partitions can corrupt a result before the periodic check finds them: keys
+    /// reach the wrong task, or windows close without the new partitions' records.
+    pub(super) is_sensitive_to_growth: bool,
+    /// The partition count of each global table's topic.
+    globals: BTreeMap<TopicName, i32>,
     /// The repartition and changelog topics of each subtopology.
     own: Vec<(Vec<NewTopic>, Vec<NewTopic>)>,
 }
@@ -74,7 +85,13 @@ impl Layout {
         let global: Vec<Topic> =
             plan.globals.iter().map(|global| Topic::External(global.topic.clone())).collect();
         let all: BTreeSet<&Topic> = read.chain(written).chain(&global).collect();
-        let known = client.refresh_topics(all.iter().map(|topic| name(topic)), false).await?;
+        let logs = plan.stores.iter().map(|store| match store.log {
+            Log::Changelog => TopicName::new(format!("{application}-{}-changelog", store.name)),
+            Log::Source => TopicName::new(&*store.name),
+        });
+        let logs: Vec<TopicName> = logs.collect();
+        let names = all.iter().map(|topic| name(topic)).chain(logs.iter().cloned());
+        let known = client.refresh_topics(names, false).await?;
         let partitions = |topic: &Topic| partitions(&known, &name(topic));
         let is_read = |topic: &Topic| {
             plan.readers.iter().any(|reader| reader.topic == *topic) || global.contains(topic)
@@ -95,32 +112,58 @@ impl Layout {
             );
             return Err(ApplicationError::Topics(what));
         }
+
         let parts = plan.parts();
-        let counts = divide(&plan, &parts, partitions).map_err(ApplicationError::Topics)?;
-        let place = |(part, count): (Subtopology, i32)| {
+        let existing = ExistingTopics { application, logs: &logs, metadata: &known };
+        let counts = partition_counts::choose(&plan, &parts, &existing);
+        let counts = counts.map_err(ApplicationError::Topics)?;
+        partition_counts::check_state(&client, &plan, (&parts, &counts), &existing).await?;
+        let place = |(part, counts): (Subtopology, partition_counts::PartitionCounts)| {
             let topics = part.topics.iter().map(|topic| {
-                let own = matches!(topic, Topic::Repartition(_)).then_some(count);
-                (topic.clone(), name(topic), own.or_else(|| partitions(topic)).unwrap_or(count))
+                let count = match topic {
+                    Topic::External(_) => partitions(topic).unwrap_or(counts.tasks),
+                    Topic::Repartition(_) => counts.keys,
+                };
+                (topic.clone(), name(topic), count)
             });
-            SubtopologyLayout { topics: topics.collect(), partitions: count, part }
+            let topics = topics.collect();
+            SubtopologyLayout {
+                topics,
+                partitions: counts.tasks,
+                key_partitions: counts.keys,
+                part,
+            }
         };
         let subtopologies: Vec<SubtopologyLayout> =
             parts.into_iter().zip(counts).map(place).collect();
-        let logs = plan.stores.iter().map(|store| match store.log {
-            Log::Changelog => TopicName::new(format!("{application}-{}-changelog", store.name)),
-            Log::Source => TopicName::new(&*store.name),
-        });
+
         let dead_letters = settings.dead_letters.clone();
         let dead_letters = dead_letters.unwrap_or_else(|| format!("{application}-dead-letters"));
         let dead_letters = TopicName::new(dead_letters);
-        let (logs, own) = (logs.collect(), Vec::new());
-        let mut layout = Self { logs, sinks, dead_letters, subtopologies, plan, own };
+        let globals = global.iter().filter_map(|it| Some((name(it), partitions(it)?))).collect();
+        let mut inputs = all.iter().filter(|topic| matches!(topic, Topic::External(_)));
+        let is_sensitive_to_growth =
+            plan.idle_timeout_ms.is_some() || inputs.any(|topic| plan.is_keyed(topic));
+        let mut layout = Self {
+            plan,
+            subtopologies,
+            sinks,
+            logs,
+            dead_letters,
+            is_sensitive_to_growth,
+            globals,
+            own: Vec::new(),
+        };
         layout.own = layout
             .subtopologies
             .iter()
             .map(|place| layout.internal_topics(place, settings))
             .collect();
-        layout.create_topics(client, settings).await?;
+
+        // This comes before any topic is created, so that a refused start changes nothing.
+        manifest::check_and_update(&client, settings, layout.store_records(&known)).await?;
+        layout.create_topics(client.clone(), settings).await?;
+        topic_configs::apply(&client, layout.required_configs(settings)).await;
         Ok(layout)
     }
 
@@ -138,7 +181,8 @@ impl Layout {
         let own = place.topics.iter().filter(|(topic, ..)| matches!(topic, Topic::Repartition(_)));
         let repartitions = own.map(|(_, name, _)| {
             // Only consumed records may be deleted, by purging, so retention is unlimited.
-            let topic = new(name).with_config("cleanup.policy", "delete");
+            let topic = new(name).with_partitions(place.key_partitions);
+            let topic = topic.with_config("cleanup.policy", "delete");
             topic.with_config("retention.ms", "-1")
         });
         let logged = place.part.stores.iter().filter(|store| !self.is_table(**store));
@@ -165,6 +209,66 @@ impl Layout {
             Topic::Repartition(_) => None,
         });
         named.chain(self.plan.globals.iter().map(|global| TopicName::new(&*global.topic)))
+    }
+
+    /// Describes each store for the manifest, and says whether the topic with its state exists.
+    fn store_records(&self, known: &ClusterMetadata) -> Vec<(String, StoreRecord, bool)> {
+        let mut records = Vec::new();
+        for place in &self.subtopologies {
+            for &id in &place.part.stores {
+                let store = &self.plan.stores[id.0];
+                let log = known.topics.get(&self.logs[id.0]);
+                let record = StoreRecord {
+                    formats: (store.types.formats)(),
+                    partitions: place.key_partitions,
+                    source_id: log.filter(|_| self.is_table(id)).map(|it| it.id.to_string()),
+                };
+                records.push((store.name.clone(), record, log.is_some()));
+            }
+        }
+        records
+    }
+
+    /// The configs without which a valid record could be rejected or lose its timestamp. They are
+    /// not part of [`Self::for_broker`], because a streams group rejects any change of that.
+    fn required_configs(&self, settings: &Settings) -> topic_configs::RequiredConfigs {
+        let size = ("max.message.bytes", settings.batch_bytes_max().to_string());
+        let time = ("message.timestamp.type", "CreateTime".to_owned());
+        let internal =
+            self.internal().map(|it| (it.name.clone(), vec![size.clone(), time.clone()]));
+        let mut configs: topic_configs::RequiredConfigs = internal.collect();
+
+        // The changelog record of a suppressed window has the window's end as its timestamp.
+        for (store, log) in self.plan.stores.iter().zip(&self.logs) {
+            if store.shape.kind == Kind::Buffer {
+                let ahead = ("message.timestamp.after.max.ms", i64::MAX.to_string());
+                configs.entry(log.clone()).or_default().push(ahead);
+            }
+        }
+
+        if settings.dead_letters.is_none() {
+            configs.insert(self.dead_letters.clone(), vec![size]);
+        }
+        configs
+    }
+
+    /// The repartition and changelog topics.
+    fn internal(&self) -> impl Iterator<Item = &NewTopic> {
+        self.own.iter().flat_map(|(repartitions, changelogs)| repartitions.iter().chain(changelogs))
+    }
+
+    /// Fails if an input topic has more partitions in `metadata` than when this layout was made.
+    pub(super) fn check_growth(&self, metadata: &ClusterMetadata) -> Result<(), ApplicationError> {
+        let inputs = self.subtopologies.iter().flat_map(|place| &place.topics);
+        let inputs = inputs.filter(|(topic, ..)| matches!(topic, Topic::External(_)));
+
+        for (name, &before) in inputs.map(|(_, name, count)| (name, count)).chain(&self.globals) {
+            if let Some(now) = partitions(metadata, name).filter(|now| *now > before) {
+                let topic = name.to_string();
+                return Err(ApplicationError::PartitionsAdded { topic, before, now });
+            }
+        }
+        Ok(())
     }
 
     /// Whether the state store holds a table that is read directly from a topic. Such a store is
@@ -240,28 +344,21 @@ impl Layout {
         for topic in &mut wanted {
             topic.replication_factor = settings.replication_factor;
         }
-        for (repartitions, changelogs) in &self.own {
-            wanted.extend(repartitions.iter().chain(changelogs).cloned());
-        }
+        wanted.extend(self.internal().cloned());
         let names = wanted.iter().map(|topic| topic.name.clone());
         let known = client.refresh_topics(names, false).await?;
-        for topic in &wanted {
+        for topic in self.internal() {
             if let (Some(found), Some(needed)) = (partitions(&known, &topic.name), topic.partitions)
-                && found != needed
-                && topic.name != self.dead_letters
+                && found < needed
             {
-                return Err(ApplicationError::Topics(format!(
-                    "topic {} has {found} partitions, but the application needs {needed}: delete it, or \
-                     use another application ID",
-                    topic.name,
-                )));
+                add_partitions(&client, &topic.name, needed).await?;
             }
         }
         wanted.retain(|topic| partitions(&known, &topic.name).is_none());
         if wanted.is_empty() {
             return Ok(());
         }
-        for (name, made) in Admin::new(client).create_topics(&wanted, false).await? {
+        for (name, made) in Admin::new(client.clone()).create_topics(&wanted, false).await? {
             match made {
                 Ok(_) => {}
                 // Another instance created it first.
@@ -272,51 +369,25 @@ impl Layout {
                 }
             }
         }
+        for topic in &wanted {
+            await_partitions(&client, &topic.name, 1).await?;
+        }
         Ok(())
     }
 }
 
-fn partitions(known: &ClusterMetadata, name: &TopicName) -> Option<i32> {
-    i32::try_from(known.topics.get(name)?.partitions.len()).ok()
-}
-
-/// Computes the number of stream tasks of each subtopology, which is the partition count of its
-/// non-internal input topics. If a subtopology reads only repartition topics, it gets the largest
-/// task count among the subtopologies that write those topics.
-fn divide(
-    plan: &Plan,
-    parts: &[Subtopology],
-    partitions: impl Fn(&Topic) -> Option<i32>,
-) -> Result<Vec<i32>, String> {
-    let mut counts: Vec<Option<i32>> = vec![None; parts.len()];
-    // Subtopologies form a DAG, so each round resolves at least one.
-    for _ in parts {
-        for (place, part) in parts.iter().enumerate() {
-            let outside = part.topics.iter().filter(|topic| matches!(topic, Topic::External(_)));
-            let outside: Vec<(&Topic, i32)> =
-                outside.filter_map(|topic| Some((topic, partitions(topic)?))).collect();
-            if let Some((first, count)) = outside.first() {
-                let other = outside.iter().find(|(_, other)| other != count);
-                if let Some((other, found)) = other
-                    && !part.stores.is_empty()
-                {
-                    return Err(format!(
-                        "{first} has {count} partitions and {other} has {found}, but their records are \
-                         joined by key: use equal partition counts, or add `.repartition(..)` \
-                         after one of them"
-                    ));
-                }
-                counts[place] = outside.iter().map(|(_, count)| *count).max();
-                continue;
-            }
-            let writers = plan.sinks.iter().filter(|(topic, _)| part.topics.contains(topic));
-            let writers = writers
-                .filter_map(|(_, node)| parts.iter().position(|part| part.nodes.contains(node)));
-            let known: Option<Vec<i32>> = writers.map(|writer| counts[writer]).collect();
-            counts[place] = known.and_then(|known| known.into_iter().max());
-        }
+/// Gives a changelog topic a partition for each task. The new ones stay empty, because their tasks
+/// read only inputs that reach no store.
+async fn add_partitions(
+    client: &Client,
+    topic: &TopicName,
+    total: i32,
+) -> Result<(), ApplicationError> {
+    match Admin::new(client.clone()).create_partitions(topic, total, None, false).await? {
+        // Another instance may have added them first.
+        Err(error) if error.code != ErrorCode::INVALID_PARTITIONS => Err(ApplicationError::Topics(
+            format!("cannot grow topic {topic} to {total} partitions: {error}"),
+        )),
+        _ => Ok(await_partitions(client, topic, total).await?),
     }
-    let settled: Option<Vec<i32>> = counts.into_iter().collect();
-    settled
-        .ok_or_else(|| "the topology has no input topic other than those that it writes".to_owned())
 }

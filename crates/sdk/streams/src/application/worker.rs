@@ -8,6 +8,7 @@
 //! ```
 
 mod commit;
+mod input_order;
 mod input_partitions;
 mod membership;
 mod watermarks;
@@ -20,14 +21,15 @@ use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::Topic;
 use commit::Transaction;
+use input_order::PendingEnds;
 use input_partitions::{Input, Inputs};
 use keld_client::{
-    Admin, Client, ClientError, Consumer, ConsumerRecord, OffsetSpec, ProducerConfig,
-    TransactionConfig, TransactionError, TransactionalProducer,
+    Client, ClientError, Consumer, ConsumerRecord, ProducerConfig, TransactionConfig,
+    TransactionError, TransactionalProducer,
 };
 use keld_env::Monotonic;
 use keld_transport::timer;
-use keld_types::{ErrorCode, IsolationLevel, Offset, TopicName, TopicPartition, TransactionalId};
+use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
 use membership::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +46,7 @@ const BUSY_POLL_TIMEOUT: Duration = Duration::from_millis(10);
 const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often state is snapshotted to disk, which shortens the restore after a restart.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// The interval between checks that the application's topics still exist. Only one worker thread of
+/// The interval between checks that the application's topics are unchanged. Only one worker thread of
 /// each process runs the check.
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of each step in shutting down a worker thread.
@@ -187,6 +189,7 @@ pub(super) struct Worker {
     /// The number of transactions that the worker has aborted since its last successful commit.
     aborts: u32,
     end_offset_lookup: EndOffsetLookup,
+    pending_ends: Option<PendingEnds>,
 }
 
 impl Worker {
@@ -202,6 +205,11 @@ impl Worker {
             let trouble = match Self::begin(&process, thread).await {
                 Ok(mut worker) => match worker.work().await {
                     Ok(()) => return worker.leave().await,
+                    Err(WorkerError::Fatal(error @ ApplicationError::PartitionsAdded { .. })) => {
+                        // The next start need not wait for this member's session to time out.
+                        worker.leave().await.ok();
+                        return Err(error);
+                    }
                     Err(WorkerError::Fatal(error)) => return Err(error),
                     Err(trouble) => {
                         if let WorkerError::CorruptState(_) = trouble {
@@ -249,10 +257,13 @@ impl Worker {
         let id = format!("{}-{}", settings.application, env.random.uuid());
         let mut transactions = TransactionConfig::new(TransactionalId::new(id));
         transactions.timeout = settings.transaction_timeout;
+        let defaults = ProducerConfig::default();
         let config = ProducerConfig {
             batch_bytes: 64 << 10,
+            request_bytes_max: settings.batch_bytes_max(),
+            buffer_bytes: defaults.buffer_bytes.max(settings.batch_bytes_max()),
             create_topics: false,
-            ..ProducerConfig::default()
+            ..defaults
         };
         let producer = TransactionalProducer::init(&client, config, transactions).await?;
         let (consumer, membership) = membership::take(process, &client, thread)?;
@@ -273,6 +284,7 @@ impl Worker {
             standbys: BTreeMap::new(),
             aborts: 0,
             end_offset_lookup: EndOffsetLookup::Due(now),
+            pending_ends: None,
         })
     }
 
@@ -342,6 +354,9 @@ impl Worker {
         self.take_restored()?;
         self.answer();
         self.process_records().await?;
+        if self.look_up_input_ends().await {
+            self.process_records().await?;
+        }
         if clock.monotonic() >= self.commit_at {
             self.commit().await?;
             self.purge();
@@ -350,13 +365,16 @@ impl Worker {
         Ok(false)
     }
 
-    /// Fails the application if one of its topics was deleted, instead of stalling silently.
+    /// Fails the application if one of its topics was deleted or an input has grown, instead of
+    /// stalling or skipping records silently.
     async fn find_topics(&mut self) -> Result<(), WorkerError> {
         let layout = &self.process.layout;
         // After a failed refresh, check again at the next interval.
         let Ok(known) = self.client.refresh_topics(layout.outside(), false).await else {
             return Ok(());
         };
+        layout.check_growth(&known).map_err(WorkerError::Fatal)?;
+
         let is_gone = |name: &TopicName| {
             let refused = known.refused.get(name);
             refused.is_some_and(|error| error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
@@ -424,17 +442,6 @@ impl Worker {
             starts.insert(topic.clone(), start);
             let readers = self.process.layout.plan.readers_of(&topic);
             inputs.add(Input::new((topic, partition), readers, start));
-        }
-        if inputs.partitions().count() > 1 {
-            let wanted = inputs.partitions().map(|it| (it.clone(), OffsetSpec::Latest)).collect();
-            let admin = Admin::new(self.client.clone());
-            for (partition, listed) in
-                admin.list_offsets(&wanted, IsolationLevel::ReadCommitted).await?
-            {
-                if let (Some(input), Ok(listed)) = (inputs.get_mut(&partition), listed) {
-                    input.wait_until(listed.offset);
-                }
-            }
         }
         let partitions: Vec<TopicPartition> = inputs.partitions().cloned().collect();
         self.consumer.pause(&partitions)?;

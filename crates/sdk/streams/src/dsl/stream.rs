@@ -4,7 +4,7 @@ use super::Topology;
 use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
 use crate::serdes::{Data, Field};
 use crate::task_state::{Failure, State};
-use crate::topology_graph::{NodeId, Topic};
+use crate::topology_graph::{MERGE, NodeId, Topic};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -207,7 +207,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
 
     /// Merges two streams, with no ordering guarantee between them.
     pub fn merge(&self, other: &Stream<'t, K, V>) -> Stream<'t, K, V> {
-        let node = self.topology.step("merge", &[self.node, other.node]);
+        let node = self.topology.step(MERGE, &[self.node, other.node]);
         let outlet: Arc<Downstream<OperatorFn<K, V>>> = Downstream::of(node.0);
         for stream in [self, other] {
             let out = Arc::clone(&outlet);
@@ -235,8 +235,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let place = self.topology.plan().sinks[sink.0].1.0;
         self.attach(move |state, Record { key, value, timestamp }| {
             let (key, value) = (key.to_field()?, value.to_field()?);
+            state.write(sink, key, value, timestamp)?;
             state.count_step(place);
-            state.write(sink, key, value, timestamp);
             Ok(())
         });
     }

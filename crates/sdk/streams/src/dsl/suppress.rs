@@ -39,7 +39,7 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
 /// A table update that the `suppress` operator has not emitted yet. The first element is the
 /// timestamp of the key's last change. The second holds the last emitted value and the pending
 /// value. The time at which the key began to wait is stored separately, as the timestamp of the
-/// state store entry.
+/// state store entry. A restore reads the first element (`Kind::record_time`).
 type BufferedChange<V> = (i64, Delta<V>);
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {

@@ -266,6 +266,10 @@ pub(super) struct Delta<V> {
 /// Serializes a row's change as a byte that says which values are present, the old value's length
 /// if both are, the old value and the new value.
 impl<V: Data> Data for Delta<V> {
+    fn format_name() -> String {
+        format!("change of {}", V::format_name())
+    }
+
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.push(u8::from(self.old.is_some()) | u8::from(self.new.is_some()) << 1);
         match (&self.old, &self.new) {

@@ -7,7 +7,12 @@ use std::collections::BTreeSet;
 
 /// Does nothing unless the topology uses watermarks.
 pub(super) fn prepare(plan: &mut Plan) {
-    let Some(idle_timeout_ms) = plan.idle_timeout_ms else { return };
+    let Some(idle_timeout_ms) = plan.idle_timeout_ms else {
+        if !plan.watermarked.is_empty() {
+            plan.problems.push("`forget_behind_watermark` needs `use_watermarks`".to_owned());
+        }
+        return;
+    };
     let problems = problems(plan, idle_timeout_ms);
     plan.problems.extend(problems);
     for index in 0..plan.fixed_windows.len() {

@@ -38,6 +38,19 @@ impl Kind {
         }
     }
 
+    /// Returns the timestamp of the record that wrote an entry, from which a restore derives stream
+    /// time. The `time` of a suppressed update is the start of its wait, which can be in the future,
+    /// so the record's timestamp is read from the value: 4 bytes of length, then 8 of timestamp.
+    pub(super) fn record_time(self, time: i64, value: &[u8]) -> i64 {
+        match self {
+            Self::Buffer => {
+                let bytes = value.get(4..).and_then(<[u8]>::first_chunk);
+                bytes.map_or(-1, |bytes| i64::from_be_bytes(*bytes))
+            }
+            Self::Keys { .. } | Self::Windows { .. } | Self::Sessions { .. } => time,
+        }
+    }
+
     /// Returns the timestamp by which a state store indexes and expires an entry. For a window or
     /// session store, it is read from the entry's `key`. Otherwise it is `entry`, the entry's own
     /// timestamp. Returns `None` for a key-value store without a TTL.

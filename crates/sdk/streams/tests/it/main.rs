@@ -1,11 +1,14 @@
 //! Integration tests of the public API, against Kafka Streams and on real nodes.
 
+mod added_partitions;
 mod batches;
 mod crash_recovery;
 mod data_loss;
+mod fixture;
 mod kafka_streams_parity;
 mod prefix_scans;
 mod real_broker_parity;
+mod real_node_results;
 mod restoring;
 mod schemas;
 mod shop;

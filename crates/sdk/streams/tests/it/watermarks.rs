@@ -2,6 +2,7 @@
 
 mod validation;
 
+use crate::fixture::await_read;
 use crate::kafka_streams_parity::Random;
 use crate::support::{RECORD_TIMEOUT, connect, read_all, seed, start_node, topics};
 use keld_client::{
@@ -92,14 +93,6 @@ fn count_visits(topology: &Topology, input: &str, windows: Windows, crash: &Arc<
     let counts = pages.windowed(windows).on_close().aggregate(input, || 0, add).to_stream();
     let line = counts.map(|at, count| ((), format!("{} {} {count:?}", at.key, at.window.start)));
     line.to(&format!("{input}-counts"));
-}
-
-#[track_caller]
-fn await_read(application: &Application, count: u64) {
-    eventually_within("the records are read", RECORD_TIMEOUT, || {
-        let counts = application.counts();
-        (counts.read >= count).then_some(()).ok_or(format!("{counts:?}"))
-    });
 }
 
 #[test]
@@ -234,6 +227,24 @@ fn windows_close_without_input_but_wait_for_an_open_transaction() {
     fixture.run(|_| async move { producer.commit().await.expect("committed") });
     assert_eq!(fixture.read("blocked-counts", 1), [format!("b {start} Some(2)")]);
     assert_eq!(application.counts().late, 0);
+    application.stop().expect("it stops");
+}
+
+#[test]
+fn a_record_from_the_future_makes_no_other_record_late() {
+    let fixture = Fixture::start(&[("ahead", 1)]);
+    let start = start_ms();
+    let topology = Topology::new();
+    let minutes = Windows::Tumbling { size: MINUTE, grace: Duration::ZERO };
+    count_visits(&topology, "ahead", minutes, &Arc::default());
+    topology.use_watermarks(NEVER_IDLE);
+    let application = fixture.application("ahead", topology, Updates::Each);
+
+    fixture
+        .produce("ahead", vec![(0, start, "a".into()), (0, now_ms() + 50 * MINUTE_MS, "a".into())]);
+    await_read(&application, 4);
+    fixture.produce("ahead", vec![(0, start + 1, "a".into()), (0, start + MINUTE_MS, "a".into())]);
+    assert_eq!(fixture.read("ahead-counts", 1), [format!("a {start} Some(2)")]);
     application.stop().expect("it stops");
 }
 

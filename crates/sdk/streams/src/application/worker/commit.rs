@@ -90,7 +90,14 @@ impl Worker {
         if offsets.is_empty() && !self.transaction.is_open && !is_changed {
             return Ok(());
         }
-        let plan = &self.process.layout.plan;
+        let layout = &self.process.layout;
+        // A producer that knows of added partitions wrote its records after they were added, so
+        // this check finds them before such a record is committed.
+        if layout.is_sensitive_to_growth {
+            let known = self.client.refresh_topics(layout.outside(), false).await?;
+            layout.check_growth(&known).map_err(WorkerError::Fatal)?;
+        }
+        let plan = &layout.plan;
         if plan.idle_timeout_ms.is_some() || !plan.punctuations.is_empty() {
             // These tasks write without new input. Only an offset commit fences an evicted member,
             // and makes a task's next owner wait for the transaction.

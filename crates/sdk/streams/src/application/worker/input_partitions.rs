@@ -26,10 +26,14 @@ pub(super) struct Input {
     /// over the stream task. The commit matters because its metadata publishes the instance's HTTP
     /// address, which other instances need to forward state queries to it.
     is_new: bool,
-    /// The input partition's end offset when the stream task started. The task waits for the
-    /// records up to this offset. In a stream-table join, this ensures that the table is loaded
-    /// before the stream's records are processed.
+    /// The input partition's last known end offset. The task waits for the records up to this
+    /// offset. In a stream-table join, this ensures that the table is loaded before the stream's
+    /// records are processed.
     until: Offset,
+    /// Whether the consumer has yet to reach `until`.
+    is_behind: bool,
+    /// The records below this offset were written before the other inputs' `until` was looked up.
+    ordered_below: Offset,
     is_paused: bool,
 }
 
@@ -48,6 +52,8 @@ impl Input {
             committed: start,
             is_new: true,
             until: Offset::ZERO,
+            is_behind: false,
+            ordered_below: Offset::ZERO,
             is_paused: false,
         }
     }
@@ -56,8 +62,11 @@ impl Input {
         self.queue.push_back(record);
     }
 
-    pub(super) fn wait_until(&mut self, until: Offset) {
-        self.until = until;
+    /// Applies the partition's `end` offset, which was looked up together with those of the task's
+    /// other inputs after the records below `written` had been written.
+    pub(super) fn set_end(&mut self, end: Offset, written: Offset) {
+        self.until = end;
+        self.ordered_below = written;
     }
 
     /// The offset of the first unprocessed record. With an empty queue this is the consumer's
@@ -68,6 +77,17 @@ impl Input {
             None => position.unwrap_or(self.next).max(self.next),
         }
     }
+}
+
+/// The next step of a task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Choice {
+    /// Process the first record of the input with this index.
+    Input(usize),
+    /// Wait for the consumer.
+    Wait,
+    /// Look up the end offsets of the inputs.
+    NeedsEnds,
 }
 
 /// All input partitions of a task.
@@ -93,27 +113,44 @@ impl Inputs {
         self.all.iter().all(|input| input.queue.is_empty())
     }
 
-    /// Marks the stream task's input partitions that have caught up, so that the task stops waiting
-    /// for their records. A partition has caught up once the consumer has read all the records that
-    /// existed when the task started. `position` returns the consumer's position in a partition.
+    /// Notes which partitions the consumer has read up to their known end offsets. `position`
+    /// returns the consumer's position in a partition.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
-        for input in self.all.iter_mut().filter(|input| input.until > Offset::ZERO) {
-            if position(&input.partition).is_some_and(|position| position >= input.until) {
-                input.until = Offset::ZERO;
-            }
+        for input in &mut self.all {
+            input.is_behind = position(&input.partition).unwrap_or(input.next) < input.until;
+        }
+    }
+
+    /// Whether the task has a record that it cannot process until the end offsets are looked up.
+    pub(super) fn needs_ends(&self) -> bool {
+        self.choose() == Choice::NeedsEnds
+    }
+
+    fn choose(&self) -> Choice {
+        let heads = self.all.iter().enumerate();
+        let heads = heads.filter_map(|(index, input)| Some((index, input.queue.front()?)));
+        let Some((index, first)) = heads.min_by_key(|(_, first)| first.timestamp) else {
+            return Choice::Wait;
+        };
+
+        let mut empty = self.all.iter().filter(|input| input.queue.is_empty()).peekable();
+        if empty.peek().is_none() {
+            Choice::Input(index)
+        } else if empty.any(|input| input.is_behind) {
+            Choice::Wait
+        } else if first.offset >= self.all[index].ordered_below {
+            Choice::NeedsEnds
+        } else {
+            Choice::Input(index)
         }
     }
 
     /// Returns the task's queued input record with the earliest timestamp, with the indexes of the
-    /// source nodes that read it. Returns `None` while the task waits for another partition that
-    /// could still deliver an earlier record.
+    /// source nodes that read it. Returns `None` while another partition could still deliver an
+    /// earlier record that was committed before this one was written.
     pub(super) fn next(&mut self) -> Option<(&[usize], Source)> {
-        let is_awaited = |input: &Input| input.until > Offset::ZERO && input.queue.is_empty();
-        if self.all.len() > 1 && self.all.iter().any(is_awaited) {
-            return None;
-        }
-        let waiting = self.all.iter_mut().filter(|input| !input.queue.is_empty());
-        let input = waiting.min_by_key(|input| input.queue.front().map(|first| first.timestamp))?;
+        let Choice::Input(index) = self.choose() else { return None };
+        let input = &mut self.all[index];
         let record = input.queue.pop_front()?;
         input.next = record.offset + 1;
         let source = Source {

@@ -1,10 +1,10 @@
 //! A worker's group membership and task assignment, with the classic or the streams protocol.
 
 use super::{Worker, WorkerError};
-use crate::application::ApplicationError;
 use crate::application::instance_state::Process;
 use crate::application::settings::GroupProtocol;
 use crate::application::topic_layout::TaskId;
+use crate::application::{ApplicationError, RESET_ADVICE};
 use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
     OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks, TaskIds,
@@ -94,8 +94,8 @@ fn refused(error: ClientError) -> WorkerError {
     match error.code() {
         Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
             WorkerError::Fatal(ApplicationError::Topics(format!(
-                "a different topology uses this application ID: choose another ID, or stop its instances and \
-                 delete the group ({error})"
+                "a different topology uses this application ID ({error}): choose another ID. To \
+                 start over with this one, {RESET_ADVICE}, and only then delete the group"
             )))
         }
         Some(ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH) => {
@@ -154,6 +154,11 @@ impl Worker {
     async fn take_tasks(&mut self, target: &StreamsTasks) -> Result<(), WorkerError> {
         let active = tasks(&target.active);
         let standbys = &tasks(&target.standby) | &tasks(&target.warmup);
+        // The broker assigns tasks for added partitions, which the layout lacks.
+        let layout = &self.process.layout;
+        let known = self.client.refresh_topics(layout.outside(), false).await?;
+        layout.check_growth(&known).map_err(WorkerError::Fatal)?;
+
         if self.tasks.keys().any(|task| !active.contains(task)) {
             // The tasks are not reassigned until this member reports their revocation.
             self.commit().await.map_err(WorkerError::into_restart)?;

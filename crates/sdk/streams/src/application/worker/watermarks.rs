@@ -21,6 +21,10 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a worker looks up the end offsets of its idle input partitions.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A record that is further ahead of the wall clock does not move the watermark at all. Moving it to
+/// the clock would make the rest of a backfill late.
+const CLOCK_SKEW_MAX_MS: i64 = 60_000;
+
 /// The watermark state of an active task.
 #[derive(Debug)]
 pub(super) struct TaskWatermark {
@@ -74,8 +78,10 @@ impl TaskWatermark {
             self.tracker.observe_upstream(topic, record);
             return false;
         }
-        if task.timestamp_error(*timestamp, wall_ms).is_none() {
-            self.tracker.observe_record(topic, *timestamp, wall_ms);
+        // One producer with a wrong clock must not make the records of the others late.
+        let is_plausible = timestamp.saturating_sub(wall_ms) <= CLOCK_SKEW_MAX_MS;
+        if is_plausible && task.timestamp_error(*timestamp, wall_ms).is_none() {
+            self.tracker.observe_record(topic, wall_ms.min(*timestamp), wall_ms);
         }
         true
     }

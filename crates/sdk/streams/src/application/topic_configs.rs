@@ -1,0 +1,63 @@
+//! Sets the configs that an application needs on its own topics, also on those that exist already.
+//!
+//! A config that is set on a topic is never changed. A cluster may refuse the change, which is only
+//! logged, because most applications never reach the cluster's defaults.
+
+use keld_client::{
+    Admin, Client, ClientError, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType,
+};
+use keld_types::TopicName;
+use std::collections::BTreeMap;
+
+/// [`ConfigEntry::source`] of a config that is set on the topic.
+const TOPIC_SOURCE: i8 = 1;
+
+/// Config names and values by topic.
+pub(super) type RequiredConfigs = BTreeMap<TopicName, Vec<(&'static str, String)>>;
+
+pub(super) async fn apply(client: &Client, required: RequiredConfigs) {
+    if let Err(error) = try_apply(client, required).await {
+        tracing::warn!(%error, "internal topics keep the cluster's limits on records");
+    }
+}
+
+async fn try_apply(client: &Client, required: RequiredConfigs) -> Result<(), ClientError> {
+    let admin = Admin::new(client.clone());
+    let resource = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
+    let resources: Vec<ConfigResource> = required.keys().map(resource).collect();
+    let mut described = admin.describe_configs(&resources, false, false).await?;
+
+    let mut changes = BTreeMap::new();
+    for (resource, configs) in resources.into_iter().zip(required.into_values()) {
+        let entries = match described.remove(&resource) {
+            Some(Ok(entries)) => entries,
+            Some(Err(error)) => {
+                let what = format!("describing the configs of topic {}", resource.name);
+                return Err(ClientError::Api { what, error });
+            }
+            None => continue,
+        };
+        for (name, value) in configs {
+            if entries.iter().any(|entry| entry.name == name && must_change(entry, &value)) {
+                let change = (name.to_owned(), ConfigOperation::Set(value));
+                changes.entry(resource.clone()).or_insert_with(Vec::new).push(change);
+            }
+        }
+    }
+
+    for (resource, altered) in admin.alter_configs(&changes, false).await? {
+        let what = format!("setting the configs of topic {}", resource.name);
+        altered.map_err(|error| ClientError::Api { what, error })?;
+    }
+    Ok(())
+}
+
+/// Whether `entry` is a default that differs from `required`. A numeric limit is only raised.
+fn must_change(entry: &ConfigEntry, required: &str) -> bool {
+    let current = entry.value.as_deref().unwrap_or_default();
+    entry.source != TOPIC_SOURCE
+        && match (current.parse::<i64>(), required.parse::<i64>()) {
+            (Ok(current), Ok(required)) => current < required,
+            _ => current != required,
+        }
+}

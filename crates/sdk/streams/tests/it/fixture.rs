@@ -1,0 +1,117 @@
+//! A node with blocking helpers, for tests whose keys and values are strings.
+
+use crate::support::{RECORD_TIMEOUT, connect, read_all, start_node};
+use keld_client::{Admin, Client, NewTopic, Producer, ProducerConfig, ProducerRecord};
+use keld_env::os::OsRuntime;
+use keld_streams::{Application, ApplicationError, Settings, SettingsBuilder, Topology};
+use keld_testkit::{TestNode, eventually_within};
+use keld_types::TopicName;
+use std::future::Future;
+
+pub(crate) struct StringNode {
+    node: TestNode,
+    runtime: OsRuntime,
+}
+
+pub(crate) fn keyed(topic: &str, key: &str, value: impl Into<String>) -> ProducerRecord {
+    ProducerRecord::new(TopicName::new(topic), value.into()).with_key(key.to_owned())
+}
+
+pub(crate) fn topic(name: &str, partitions: i32) -> NewTopic {
+    NewTopic::new(TopicName::new(name)).with_partitions(partitions)
+}
+
+/// Waits until the application has committed `count` input records.
+#[track_caller]
+pub(crate) fn await_read(application: &Application, count: u64) {
+    eventually_within("the records are read", RECORD_TIMEOUT, || {
+        let counts = application.counts();
+        (counts.read >= count).then_some(()).ok_or(format!("{counts:?}"))
+    });
+}
+
+impl StringNode {
+    pub(crate) fn start(topics: Vec<NewTopic>) -> Self {
+        let fixture =
+            Self { node: start_node(), runtime: OsRuntime::start(1, 1).expect("threads") };
+        let created = fixture
+            .run(|client| async move { Admin::new(client).create_topics(&topics, false).await });
+        assert!(created.expect("a response").values().all(Result::is_ok));
+        fixture
+    }
+
+    /// Runs `work` with a new client, which has no cached metadata.
+    pub(crate) fn run<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        work: impl FnOnce(Client) -> F,
+    ) -> T {
+        let client = self.runtime.block_on(connect(self.runtime.env(), self.node.bootstrap()));
+        self.runtime.block_on(work(client.expect("no panic"))).expect("no panic")
+    }
+
+    pub(crate) fn bootstrap(&self) -> String {
+        self.node.bootstrap()
+    }
+
+    pub(crate) fn settings(&self, id: &str) -> SettingsBuilder {
+        Settings::builder(id, &self.bootstrap()).in_memory()
+    }
+
+    pub(crate) fn application(
+        &self,
+        id: &str,
+        topology: Topology,
+    ) -> Result<Application, ApplicationError> {
+        Application::start(topology, self.settings(id).build().expect("valid settings"))
+    }
+
+    pub(crate) fn produce(&self, records: impl IntoIterator<Item = ProducerRecord>) {
+        let records: Vec<ProducerRecord> = records.into_iter().collect();
+        self.run(|client| async move {
+            let config = ProducerConfig { request_bytes_max: 8 << 20, ..ProducerConfig::default() };
+            let producer = Producer::new(&client, config).expect("a producer");
+            let mut deliveries = Vec::new();
+            for record in records {
+                deliveries.push(producer.send(record).await.expect("accepted"));
+            }
+            for delivery in deliveries {
+                delivery.await.expect("written");
+            }
+        });
+    }
+
+    /// Reads at least `count` values, sorted.
+    pub(crate) fn read(&self, topic: &str, count: usize) -> Vec<String> {
+        let topic = topic.to_owned();
+        self.run(|client| async move { read_all(&client, &topic, count).await })
+    }
+
+    pub(crate) fn grow(&self, topic: &str, total: i32) {
+        let name = TopicName::new(topic);
+        let grown = self.run(|client| async move {
+            Admin::new(client).create_partitions(&name, total, None, false).await
+        });
+        grown.expect("a response").expect("partitions are added");
+
+        eventually_within("the broker knows the partitions", RECORD_TIMEOUT, || {
+            let name = TopicName::new(topic);
+            let known = self.run(|client| async move { client.topic(&name, false).await });
+            let count = known.expect("metadata").partitions.len();
+            (i32::try_from(count) == Ok(total)).then_some(()).ok_or(count)
+        });
+    }
+
+    /// Waits for the error with which `application` stops.
+    pub(crate) fn failure(&self, application: Application) -> ApplicationError {
+        let (sender, ended) = std::sync::mpsc::channel();
+        let application = std::sync::Arc::new(application);
+        let waiting = std::sync::Arc::clone(&application);
+        let wait = async move {
+            let result = waiting.wait_async().await;
+            drop(waiting);
+            sender.send(result).expect("received");
+        };
+        self.runtime.env().spawn.spawn("wait", Box::pin(wait));
+        ended.recv_timeout(RECORD_TIMEOUT).expect("the application stops").expect_err("an error")
+    }
+}
