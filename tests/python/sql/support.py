@@ -98,6 +98,13 @@ def rows(statements, *arguments):
     return [tuple(row.values()) for row in objects(statements, *arguments)]
 
 
+def warnings(statements):
+    """The standard error of statements that must succeed."""
+    done = run(statements)
+    assert done.returncode == 0, done.stderr.decode()
+    return done.stderr.decode()
+
+
 def error(statements, *arguments):
     """The message of statements that must fail."""
     done = run(*arguments, input=statements.encode())

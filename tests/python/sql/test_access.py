@@ -12,9 +12,9 @@ LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required userna
 SERVICE = ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={LOGIN}"]
 
 
-def allow(operations, topic):
+def allow(operations, name, kind="-t"):
     subprocess.run(
-        [KELD, "acl", "add", "anna", operations, "-t", topic, "-b", BOOTSTRAP], check=True, capture_output=True
+        [KELD, "acl", "add", "anna", operations, kind, name, "-b", BOOTSTRAP], check=True, capture_output=True
     )
 
 
@@ -68,3 +68,20 @@ class Access(unittest.TestCase):
         anna.execute("create stream mine2 as select n from open")
         service.execute("wait for mine2")
         self.assertEqual(anna.execute("select n from mine2").fetchall(), [(1,)])
+
+        # Each refused DROP leaves the definition as it was, until she has every permission.
+        def definitions():
+            return service.execute("select count(*) from _keld_sql").fetchall()
+
+        service.execute("wait for salaries")
+        before = definitions()
+        for operations, name, kind in [
+            ("delete", "_keld-sql-salaries-*", "-g"),
+            ("delete", "_keld-sql-salaries-*", "-t"),
+            ("delete", "salaries", "-t"),
+            ("all", "_keld_sql_status", "-t"),
+        ]:
+            assert_denied("drop stream salaries")
+            self.assertEqual(definitions(), before)
+            allow(operations, name, kind)
+        anna.execute("drop stream salaries")

@@ -21,6 +21,15 @@ NEW_YEAR = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 ENDLESS = "select count(*) from generate_series(1, 1000000000000) where value % 2 = 3"
 
 
+def query_process(server):
+    """The ID of the child process in which a server runs its sessions."""
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if int(stat.read_text().rpartition(")")[2].split()[1]) == server.process.pid:
+                return int(stat.parent.name)
+    raise AssertionError("the server has no child")
+
+
 class Postgres(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -164,7 +173,8 @@ class Postgres(unittest.TestCase):
     def test_a_closed_connection_stops_the_query(self):
         server = Server()
         self.addCleanup(server.close)
-        threads = Path(f"/proc/{server.process.pid}/task")
+        connection = server.connect()
+        threads = Path(f"/proc/{query_process(server)}/task")
 
         def is_busy():
             states = []
@@ -174,7 +184,6 @@ class Postgres(unittest.TestCase):
                     states.append((threads / thread / "stat").read_text().rpartition(")")[2].split()[0])
             return "R" in states
 
-        connection = server.connect()
         connection.pgconn.send_query(ENDLESS.encode())
         eventually("the query to run", is_busy)
         with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
@@ -184,6 +193,18 @@ class Postgres(unittest.TestCase):
                 pass
         connection.close()
         eventually("the query to stop", lambda: not is_busy())
+
+    def test_a_query_that_outgrows_its_memory_stops_neither_the_server_nor_its_views(self):
+        server = Server("--memory-limit", "16")
+        self.addCleanup(server.close)
+        paths = "select string_agg(repeat('x', 200), ',') over (order by value) path from generate_series(1, 8000)"
+        with self.assertRaises(psycopg.OperationalError), server.connect() as connection:
+            before = query_process(server)
+            connection.execute(f"select max(length(path)) from ({paths}) t")
+        with server.connect() as connection:
+            self.assertEqual(connection.execute("select count(*) from sales").fetchall(), [(8,)])
+        self.assertIsNone(server.process.poll())
+        self.assertNotEqual(query_process(server), before)
 
     def test_an_oversized_message_is_refused(self):
         with socket.socket(fileno=os.dup(self.connection.fileno())) as duplicate:

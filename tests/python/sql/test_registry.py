@@ -27,6 +27,10 @@ def record(name, **fields):
     return {"type": "record", "name": name, "fields": [{"name": name, **field} for name, field in fields.items()]}
 
 
+def array(items):
+    return {"type": "array", "items": items}
+
+
 def serialized(serializer, topic, value, field=MessageField.VALUE):
     return serializer(value, SerializationContext(topic, field))
 
@@ -82,8 +86,34 @@ class Registry(unittest.TestCase):
             "counts": '{"a":1}',
             "next": None,
         }
-        self.assertEqual(objects("select * from avro"), [first | {"note": None}, first | {"note": "new", "total": 1}])
+        self.assertEqual(objects("select * from avro"), [first | {"note": ""}, first | {"note": "new", "total": 1}])
         self.assertEqual(rows("wait for totals; select * from totals"), [("k1", 1)])
+
+    def test_avro_records_of_other_versions_get_defaults_and_aliases(self):
+        def write(value, **fields):
+            send("renamed", serialized(AvroSerializer(registry, json.dumps(record("R", **fields))), "renamed", value))
+            flush()
+
+        create("renamed")
+        old_item = record("Item", n={"type": "int"})
+        write({"amt": 10, "items": [{"n": 1}]}, amt={"type": "long"}, items={"type": ["null", array(old_item)]})
+        server = Server()
+        self.addCleanup(server.close)
+        output("create materialized view older as select sum(amt) as amt from renamed")
+
+        item = record(
+            "Item", count={"type": "long", "aliases": ["n"]}, unit={"type": ["string", "null"], "default": "kg"}
+        )
+        write(
+            {"amount": 5, "items": None, "since": datetime.date(2026, 1, 1)},
+            amount={"type": "long", "aliases": ["amt"]},
+            items={"type": ["null", array(item)]},
+            since={"type": {"type": "int", "logicalType": "date"}, "default": 1},
+        )
+        found = rows("select amount, since, items[1]['count'], items[1]['unit'] from renamed")
+        self.assertEqual(found, [(10, "1970-01-02", 1, "kg"), (5, "2026-01-01", None, None)])
+        self.assertEqual(json.loads(rows("select _value from renamed")[0][0]), {"amt": 10, "items": [{"n": 1}]})
+        self.assertEqual(rows("wait for older; select * from older"), [(15,)])
 
     def test_protobuf_keeps_the_names_of_its_file(self):
         file = text_format.Parse(

@@ -9,10 +9,11 @@ use crate::decode::envelope;
 use crate::definitions::{self, Definition, Definitions};
 use crate::statement::{CreateTable, Name};
 use crate::table::{RowSource, TableSpec};
-use crate::types::Column;
-use crate::{ErrorKind, Result, StatementContext};
+use crate::types::{Column, ColumnType};
+use crate::{ErrorKind, Result, StatementContext, numerals};
 
 mod sample;
+mod source_types;
 
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
@@ -58,38 +59,97 @@ pub(crate) async fn resolve(
         // A broker denies a name that does not exist, if the user has no ACL for it.
         let may_differ = matches!(error.kind, ErrorKind::UnknownTable | ErrorKind::Denied);
         let tables = if may_differ { list(context).await? } else { BTreeMap::new() };
+        context.check_definition(&name.text)?;
         name.text = name.find(tables.keys().map(String::as_str)).ok_or(error)?.to_owned();
     }
+    context.check_definition(&name.text)?;
+
     let definition = definitions.get(&name.text);
-    let mut table = match definition {
+    let table = match definition {
         Some(Definition { view: Some(view), .. }) if view.is_dropped => {
             let error = ErrorKind::UnknownTable.error(format!("view {name} is being dropped"));
             return Err(error.with_hint("run DROP again if it was interrupted"));
         }
-        Some(Definition { topic, columns, view: Some(view) }) => TableSpec {
+        Some(Definition { topic, columns, view: Some(view) }) if view.copies_values => {
+            let mut table = of_topic(context, topic, is_latest, None).await?;
+            add_known_columns(&mut table, columns);
+            table
+        }
+        Some(Definition { topic, columns, view: Some(view) }) => with_debezium_rows(TableSpec {
             topic: topic.clone(),
             columns: columns.clone(),
-            rows: if view.is_materialized { RowSource::View } else { RowSource::Records },
+            rows: match (view.is_materialized, is_latest) {
+                (true, _) => RowSource::View,
+                (false, true) => RowSource::Latest,
+                (false, false) => RowSource::Records,
+            },
+            is_declared: true,
             ..TableSpec::default()
-        },
-        Some(Definition { topic, .. }) => sample::infer(context, topic).await?,
-        None => sample::infer(context, &name.text).await?,
+        }),
+        Some(Definition { topic, columns, .. }) => {
+            of_topic(context, topic, is_latest, Some(columns)).await?
+        }
+        None => of_topic(context, &name.text, is_latest, None).await?,
     };
-    let declared = definition.filter(|it| it.view.is_none()).map(|it| &it.columns);
-    if is_latest && table.rows == RowSource::Records {
-        table.rows = RowSource::Latest;
-        if let Some(row) = envelope::debezium_columns(&table.columns) {
-            (table.columns, table.is_debezium) = (row, true);
+    Ok(TableSpec { name: name.text, ..table })
+}
+
+/// Samples a topic. `declared` replaces the columns that the sample has.
+async fn of_topic(
+    context: &StatementContext,
+    topic: &str,
+    is_latest: bool,
+    declared: Option<&[Column]>,
+) -> Result<TableSpec> {
+    let (table, sample) = sample::infer(context, topic).await?;
+    let rows = if is_latest { RowSource::Latest } else { RowSource::Records };
+    let mut table =
+        with_debezium_rows(TableSpec { rows, is_declared: declared.is_some(), ..table });
+    source_types::apply(context, &mut table, &sample).await?;
+
+    let Some(declared) = declared else {
+        table.numeral_columns = numerals::columns(context, &table, &sample)?;
+        return Ok(table);
+    };
+
+    // A declaration describes either the change event or the row in it.
+    let row = envelope::debezium_columns(declared).filter(|_| is_latest);
+    table.is_debezium |= row.is_some();
+    table.columns = row.unwrap_or_else(|| declared.to_vec());
+    table.has_registry_values = true;
+    table.encodings.retain(|name, encoding| {
+        table.columns.iter().any(|it| it.name == *name && encoding.fits(&it.column_type))
+    });
+    Ok(table)
+}
+
+/// Makes `latest()` of change events return the rows in them.
+fn with_debezium_rows(table: TableSpec) -> TableSpec {
+    match envelope::debezium_columns(&table.columns).filter(|_| table.rows == RowSource::Latest) {
+        Some(columns) => TableSpec { columns, is_debezium: true, ..table },
+        None => table,
+    }
+}
+
+/// Adds the columns that the input of a filtering stream had, which its own records may not show.
+/// A text column there may have had only nulls, so the stream's records decide its type.
+fn add_known_columns(table: &mut TableSpec, known: &[Column]) {
+    let row = envelope::debezium_columns(known).filter(|_| table.rows == RowSource::Latest);
+    table.is_debezium |= row.is_some();
+    table.has_registry_values = true;
+
+    let mut sampled = std::mem::replace(&mut table.columns, row.unwrap_or_else(|| known.to_vec()));
+    for column in &mut table.columns {
+        let Some(index) = sampled.iter().position(|it| it.name == column.name) else { continue };
+        let found = sampled.remove(index).column_type;
+        match (&column.column_type, &found) {
+            (ColumnType::Text, ColumnType::Date | ColumnType::Timestamp)
+            | (_, ColumnType::Text) => {}
+            (ColumnType::Text, _) => column.column_type = found,
+            _ => column.column_type.widen(found),
         }
     }
-    if let Some(declared) = declared {
-        // A declaration describes either the change event or the row in it.
-        let row = envelope::debezium_columns(declared).filter(|_| is_latest);
-        table.is_debezium |= row.is_some();
-        table.columns = row.unwrap_or_else(|| declared.clone());
-        table.has_registry_values = true;
-    }
-    Ok(TableSpec { name: name.text, is_declared: definition.is_some(), ..table })
+    table.columns.extend(sampled);
 }
 
 /// Runs `CREATE TABLE`.
@@ -106,6 +166,9 @@ pub(crate) async fn declare(context: &StatementContext, create: &CreateTable) ->
         }
         _ => {}
     }
+    if !create.or_replace {
+        context.check_definition(&name.text)?;
+    }
     let topic = topic.as_ref().unwrap_or(&name.text);
     if topic.parse::<TopicName>().is_err() || context.describe(topic).await?.is_none() {
         return Err(unknown_topic(topic)
@@ -115,7 +178,7 @@ pub(crate) async fn declare(context: &StatementContext, create: &CreateTable) ->
         return Err(ErrorKind::AlreadyExists.error(format!("the table would hide topic {name}")));
     }
     // An unquoted column takes the spelling of the field that it names.
-    let sampled = sample::infer(context, topic).await?.columns;
+    let sampled = sample::infer(context, topic).await?.0.columns;
     let row = envelope::debezium_columns(&sampled).unwrap_or_default();
     let fields = || sampled.iter().chain(&row).map(|column| column.name.as_str());
     let columns = columns.iter().map(|(name, column_type)| {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use keld_client::{
     Admin, ApiResult, Client, ClientError, ErrorCode, IsolationLevel, OffsetSpec, PartitionIndex,
@@ -12,8 +13,10 @@ use keld_transport::timer;
 use tokio::sync::OnceCell;
 
 use crate::decode::SchemaCache;
-use crate::definitions::{self, Definitions};
+use crate::definitions::{self, Definition, Definitions, Entries};
 use crate::{ErrorKind, Result, Settings, SqlError};
+
+const TRANSACTION_POLL: Duration = Duration::from_millis(25);
 
 /// The connections, the snapshot and the progress of one statement. Dropping it closes the
 /// connections.
@@ -23,7 +26,7 @@ pub struct StatementContext {
     settings: Settings,
     started: keld_env::Monotonic,
     schemas: Arc<SchemaCache>,
-    definitions: OnceCell<Definitions>,
+    definitions: OnceCell<Entries<Definition>>,
     snapshots: Mutex<BTreeMap<String, Arc<OnceCell<Arc<TopicSnapshot>>>>>,
     progress: Arc<Progress>,
 }
@@ -153,7 +156,19 @@ impl StatementContext {
 
     /// The declared tables and the views.
     pub async fn definitions(&self) -> Result<&Definitions> {
-        self.definitions.get_or_try_init(|| definitions::read(self)).await
+        Ok(&self.definitions.get_or_try_init(|| definitions::read(self)).await?.valid)
+    }
+
+    /// The name and the error of each stored definition that [`definitions`](Self::definitions) has
+    /// left out.
+    pub fn invalid_definitions(&self) -> impl Iterator<Item = (&String, &SqlError)> {
+        self.definitions.get().into_iter().flat_map(|entries| &entries.invalid)
+    }
+
+    /// Fails if [`definitions`](Self::definitions) has left out the definition of `name`.
+    pub fn check_definition(&self, name: &str) -> Result<()> {
+        let found = self.invalid_definitions().find(|(invalid, _)| *invalid == name);
+        found.map_or(Ok(()), |(_, error)| Err(error.clone()))
     }
 
     /// Describes a topic, or returns `None` if it does not exist.
@@ -197,12 +212,38 @@ impl StatementContext {
         Ok(TopicSnapshot { id: described.id, ranges: ranges.collect() })
     }
 
+    /// Waits until the transactions that have written to `topic` so far have ended there. A commit
+    /// reaches its partitions, and its group's offsets, at different times.
+    pub async fn await_transactions(&self, topic: &str) -> Result<()> {
+        let Some(described) = self.describe(topic).await? else { return Ok(()) };
+        let partitions = described.partitions.iter();
+        let partitions = partitions.map(|it| TopicPartition::new(described.name.clone(), it.index));
+        let wanted: BTreeMap<_, _> = partitions.map(|it| (it, OffsetSpec::Latest)).collect();
+
+        let written = self.list_offsets_as(wanted.clone(), IsolationLevel::ReadUncommitted).await?;
+        loop {
+            let stable = self.list_offsets(wanted.clone()).await?;
+            if stable.values().zip(written.values()).all(|(stable, written)| stable >= written) {
+                return Ok(());
+            }
+            timer::sleep(&*self.client.env().clock, TRANSACTION_POLL).await;
+        }
+    }
+
     /// Looks up an offset for every partition in `wanted`, or fails. -1 means that none matches.
     pub(crate) async fn list_offsets(
         &self,
         wanted: BTreeMap<TopicPartition, OffsetSpec>,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
-        let mut listed = self.admin().list_offsets(&wanted, IsolationLevel::ReadCommitted).await?;
+        self.list_offsets_as(wanted, IsolationLevel::ReadCommitted).await
+    }
+
+    async fn list_offsets_as(
+        &self,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+        isolation: IsolationLevel,
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let mut listed = self.admin().list_offsets(&wanted, isolation).await?;
         let offset = |partition: TopicPartition| {
             let what = format!("listing the offsets of {partition}");
             match listed.remove(&partition) {

@@ -9,18 +9,23 @@ use datafusion::arrow::array::{
 use datafusion::arrow::datatypes::SchemaRef;
 use keld_client::Schemas;
 use keld_record::{Header, Record};
+use keld_schemas::Schema;
 use keld_schemas::json::write_string;
 
 use crate::Result;
 use crate::table::{Metadata, RowSource, TableSpec};
 use crate::types::{Column, UTC};
 
+mod avro_values;
 pub(crate) mod envelope;
 mod json_columns;
+pub(crate) mod logical_types;
 mod object_shape;
 mod registry;
 
+pub use envelope::fill_unchanged;
 pub use json_columns::JsonColumns;
+use logical_types::FieldConverter;
 pub use registry::SchemaCache;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -33,6 +38,9 @@ pub struct RecordDecoder {
     schema: SchemaRef,
     /// `None` if no field of the value is selected.
     fields: Option<JsonColumns>,
+    converter: FieldConverter,
+    /// Whether a row had Debezium's placeholder for an unchanged value.
+    pub(crate) has_unchanged: bool,
     /// One entry per selected column: `None` for a field of the value.
     outputs: Vec<Option<MetadataBuilder>>,
     rows: usize,
@@ -68,6 +76,8 @@ impl RecordDecoder {
             schemas: Arc::clone(schemas),
             schema: Arc::new(table.schema().project(projection)?),
             fields: Some(fields).filter(|_| !selected.is_empty()),
+            converter: FieldConverter::default(),
+            has_unchanged: false,
             outputs: projection.iter().map(output).collect(),
             rows: 0,
         })
@@ -80,8 +90,8 @@ impl RecordDecoder {
         let needs_json = self.fields.is_some()
             || self.table.is_debezium
             || (is_keyed && self.table.has_connect_envelope);
-        let json =
-            record.value.as_deref().filter(|_| needs_json).map(|it| self.json(it)).transpose()?;
+        let value = record.value.as_deref().filter(|_| needs_json);
+        let json = value.map(|it| self.json(it, self.table.reader_schema)).transpose()?;
         let mut row = json.as_deref();
         if self.table.has_connect_envelope {
             row = row.map(|json| envelope::connect_payload(json).unwrap_or(json));
@@ -94,7 +104,12 @@ impl RecordDecoder {
             return Ok(false);
         }
         match (&mut self.fields, row) {
-            (Some(fields), Some(json)) => fields.push(json)?,
+            (Some(fields), Some(row)) => {
+                let value = json.as_deref().unwrap_or(row);
+                let converted = self.converter.convert(&self.table, value, row);
+                fields.push(converted.as_deref().unwrap_or(row))?;
+                self.has_unchanged |= self.table.is_debezium && envelope::has_unchanged(row);
+            }
             (Some(fields), None) => fields.push_nulls(),
             (None, _) => {}
         }
@@ -114,7 +129,7 @@ impl RecordDecoder {
                 MetadataBuilder::Texts(Metadata::Value, texts) => {
                     // Shows the raw bytes of a value that cannot be decoded, to help find the cause.
                     let value = record.value.as_deref();
-                    let value = value.map(|it| self.json(it).unwrap_or(Cow::Borrowed(it)));
+                    let value = value.map(|it| self.json(it, None).unwrap_or(Cow::Borrowed(it)));
                     texts.append_option(value.as_deref().map(text));
                 }
                 MetadataBuilder::Texts(_, texts) => texts.append_value(headers(&record.headers)),
@@ -175,9 +190,15 @@ impl RecordDecoder {
         self.fields.as_ref().map(JsonColumns::unknown_fields).unwrap_or_default()
     }
 
-    fn json<'v>(&self, value: &'v [u8]) -> Result<Cow<'v, [u8]>, String> {
+    /// Converts a value to JSON, as a reader with the schema ID `reader` sees it.
+    fn json<'v>(&self, value: &'v [u8], reader: Option<i32>) -> Result<Cow<'v, [u8]>, String> {
         if self.table.has_registry_values && Schemas::id_of(value).is_some() {
-            return self.schemas.split(value)?.to_json().map(Cow::Owned);
+            let wire = self.schemas.split(value)?;
+            let reader =
+                reader.filter(|id| *id != wire.id && matches!(*wire.schema, Schema::Avro(_)));
+            let reader =
+                reader.map(|id| self.schemas.get(id).ok_or_else(|| Schemas::not_known(id.into())));
+            return wire.to_json_for(reader.transpose()?.as_deref()).map(Cow::Owned);
         }
         Ok(Cow::Borrowed(without_byte_order_mark(value)))
     }

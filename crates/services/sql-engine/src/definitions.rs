@@ -17,10 +17,13 @@ use serde::{Deserialize, Serialize};
 use crate::scan::RangeReader;
 use crate::table::Tables;
 use crate::types::Column;
-use crate::{ErrorKind, Result, StatementContext};
+use crate::{ErrorKind, Result, SqlError, StatementContext};
 
 /// The topic of the definitions.
 pub const TOPIC: &str = "_keld_sql";
+
+/// The replication factor of the definitions and the statuses, if the cluster has enough brokers.
+const REPLICAS: i16 = 3;
 
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_POLL: Duration = Duration::from_millis(10);
@@ -62,6 +65,18 @@ pub struct View {
     pub idle_timeout_ms: i64,
     /// Whether `DROP` has started. It stops the view before it deletes anything.
     pub is_dropped: bool,
+    /// Whether the stream only filters, and writes the values of its input unchanged.
+    #[serde(default)]
+    pub copies_values: bool,
+}
+
+/// The latest values of a compacted topic. An invalid one affects only its own key.
+#[derive(Debug)]
+pub struct Entries<T> {
+    /// The parsed values by key.
+    pub valid: BTreeMap<String, T>,
+    /// The error of each value that cannot be parsed.
+    pub invalid: BTreeMap<String, SqlError>,
 }
 
 impl Definition {
@@ -76,8 +91,8 @@ impl Definition {
 }
 
 /// Reads the current definitions.
-pub async fn read(context: &StatementContext) -> Result<Definitions> {
-    read_table(context, TOPIC).await
+pub async fn read(context: &StatementContext) -> Result<Entries<Definition>> {
+    read_keys(context, TOPIC, |_| true).await
 }
 
 /// Stores or deletes a definition.
@@ -89,34 +104,42 @@ pub async fn write(
     write_entry(context, TOPIC, name, definition).await
 }
 
-/// Reads the latest JSON value of each key in a small compacted topic, which need not exist.
-pub async fn read_table<T: DeserializeOwned>(
+/// Reads the latest JSON value of each wanted key in a small compacted topic, which need not exist.
+pub async fn read_keys<T: DeserializeOwned>(
     context: &StatementContext,
     topic: &str,
-) -> Result<BTreeMap<String, T>> {
-    let snapshot = match context.offsets_now(topic).await {
-        Err(error) if error.kind == ErrorKind::UnknownTable => return Ok(BTreeMap::new()),
-        snapshot => snapshot?,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<Entries<T>> {
+    let ranges = match context.offsets_now(topic).await {
+        Err(error) if error.kind == ErrorKind::UnknownTable => Vec::new(),
+        snapshot => snapshot?.ranges,
     };
     let mut latest: BTreeMap<String, Option<Bytes>> = BTreeMap::new();
-    for range in snapshot.ranges {
+    for range in ranges {
         let mut reader = RangeReader::new(context.client(), range);
         while let Some(records) = reader.next().await? {
             for record in records {
                 let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
-                latest.insert(key, record.value);
+                if is_wanted(&key) {
+                    latest.insert(key, record.value);
+                }
             }
         }
     }
-    let parse = |(key, value): (String, Bytes)| match serde_json::from_slice(&value) {
-        Ok(parsed) => Ok((key, parsed)),
-        Err(error) => Err(ErrorKind::Data
-            .error(format!("the record with key {key} in topic {topic} is invalid: {error}"))
-            .with_hint(
-                "upgrade keld-sql if a newer version wrote it, or write a tombstone for that key",
-            )),
-    };
-    latest.into_iter().filter_map(|(key, value)| Some((key, value?))).map(parse).collect()
+
+    let mut entries = Entries { valid: BTreeMap::new(), invalid: BTreeMap::new() };
+    for (key, value) in latest.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+        match serde_json::from_slice(&value) {
+            Ok(parsed) => drop(entries.valid.insert(key, parsed)),
+            Err(error) => {
+                let message =
+                    format!("the record with key {key} in topic {topic} is invalid: {error}");
+                let hint = "upgrade keld-sql if a newer version wrote it, or write a tombstone for that key";
+                entries.invalid.insert(key, ErrorKind::Data.error(message).with_hint(hint));
+            }
+        }
+    }
+    Ok(entries)
 }
 
 /// Writes a JSON value or a tombstone to a compacted topic, which it creates if necessary.
@@ -133,6 +156,10 @@ pub async fn write_entry<T: Serialize>(
             .with_partitions(1)
             .with_config("cleanup.policy", "compact")
             .with_config("segment.bytes", "1048576");
+        // Every statement reads this topic, so it must outlive a broker.
+        let brokers = context.client().refresh_topics([], false).await?.brokers.len();
+        let replicas = i16::try_from(brokers).unwrap_or(i16::MAX).min(REPLICAS);
+        let new = NewTopic { replication_factor: (replicas > 1).then_some(replicas), ..new };
         match create_topic(context, new).await {
             Err(error) if error.kind == ErrorKind::AlreadyExists => {}
             created => drop(created?),

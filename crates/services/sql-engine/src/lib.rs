@@ -12,6 +12,7 @@ mod error;
 mod expansion;
 pub mod json_rows;
 mod name;
+mod numerals;
 mod postgres_catalog;
 mod provider;
 mod result_columns;

@@ -193,8 +193,7 @@ impl<'s> TrackedReader<'s> {
         let records = self.reader.next().await?;
         Progress::add(&context.progress().offsets_read, remaining - self.reader.remaining());
         Progress::add(&context.progress().bytes, self.reader.bytes - bytes);
-        let data = records.iter().flatten().flat_map(|record| table.registry_data(record));
-        let missing = context.schemas().missing(data);
+        let missing = context.schemas().missing_for(table, records.iter().flatten());
         context.schemas().load(missing).await?;
         Ok(records)
     }
@@ -222,6 +221,13 @@ impl BatchWriter<'_> {
             context.progress().notice(format!(
                 "records of topic {} have the field {field}, which the sample did not have. Declare \
                  it with CREATE TABLE, or read it from _value",
+                table.topic
+            ));
+        }
+        if self.decoder.has_unchanged {
+            context.progress().notice(format!(
+                "rows of topic {} have __debezium_unavailable_value in place of a large value that \
+                 an UPDATE left unchanged. Set REPLICA IDENTITY FULL on the source table",
                 table.topic
             ));
         }

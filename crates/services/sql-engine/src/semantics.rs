@@ -41,8 +41,10 @@ pub enum Semantics {
     /// DataFusion's rules.
     V1,
     /// DataFusion's rules, corrected to match PostgreSQL's.
-    #[default]
     V2,
+    /// Like `V2`, and `FLOAT` is double precision.
+    #[default]
+    V3,
 }
 
 /// Replaces one node of an expression, whose operands are already corrected.
@@ -62,7 +64,7 @@ const CORRECTIONS: &[Correction] = &[
 #[derive(Debug)]
 struct Corrections;
 
-/// Adds the rules of [`Semantics::V2`] to `state`.
+/// Adds the rules of [`Semantics::V2`] and later versions to `state`.
 pub(crate) fn install(mut state: SessionState) -> SessionState {
     // This optimization helps only file formats, and fails on the plans that `lateral` builds.
     state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;

@@ -25,7 +25,7 @@ use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
     ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
-    postgres_catalog, result_columns, semantics, size_limit, windows,
+    numerals, postgres_catalog, result_columns, semantics, size_limit, windows,
 };
 
 /// The memory pool and the temporary files that the sessions of a process share.
@@ -123,8 +123,8 @@ impl Session {
         } else {
             let planner = match query.semantics {
                 Semantics::V1 => self.engine.context()?,
-                Semantics::V2 => {
-                    semantics::syntax::rewrite(&mut syntax);
+                Semantics::V2 | Semantics::V3 => {
+                    semantics::syntax::rewrite(&mut syntax, query.semantics);
                     self.topics.clone()
                 }
             };
@@ -157,6 +157,7 @@ impl Session {
         }
         let plan = semantics::lateral::unnest_left_side(plan?)?;
         expansion::check_plan(&plan)?;
+        numerals::warn(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;
         Ok(Planned { plan: result_columns::present(plan, query)?, tables, state })

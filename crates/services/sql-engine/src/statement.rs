@@ -140,6 +140,26 @@ impl Query {
         self.is_catalog
     }
 
+    /// Whether the query is `SELECT * FROM table`, with at most a `WHERE` clause.
+    pub fn only_filters(&self) -> bool {
+        let ast::Statement::Query(query) = &*self.syntax else { return false };
+        let ast::SetExpr::Select(select) = &*query.body else { return false };
+        let ([item], [from]) = (&select.projection[..], &select.from[..]) else { return false };
+
+        let is_table = matches!(&from.relation, ast::TableFactor::Table { args: None, alias, .. }
+            if alias.as_ref().is_none_or(|alias| alias.columns.is_empty()));
+        let is_grouped =
+            !matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        let is_wildcard =
+            matches!(item, ast::SelectItem::Wildcard(options) if options.to_string().is_empty());
+        is_wildcard
+            && is_table
+            && !is_grouped
+            && from.joins.is_empty()
+            && select.distinct.is_none()
+            && query.with.is_none()
+    }
+
     fn new(text: String, syntax: ast::Statement) -> Result<Self> {
         let explained = match &syntax {
             ast::Statement::Explain { statement, .. } => statement,

@@ -36,6 +36,44 @@ pub struct TableSpec {
     pub has_connect_envelope: bool,
     /// Whether values are Debezium change events, of which the columns describe `after`.
     pub is_debezium: bool,
+    /// The ID of the newest schema of the values. Avro records are read with its defaults and
+    /// aliases.
+    #[serde(default)]
+    pub reader_schema: Option<i32>,
+    /// The fields whose JSON must be converted before it fits their column.
+    #[serde(default)]
+    pub encodings: BTreeMap<String, FieldEncoding>,
+    /// The text columns in which the sample had only numbers.
+    #[serde(skip)]
+    pub numeral_columns: Vec<String>,
+}
+
+/// How Kafka Connect and Debezium write a logical type in JSON.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FieldEncoding {
+    /// A timestamp in Unix milliseconds.
+    Millis,
+    /// A timestamp in Unix microseconds.
+    Micros,
+    /// A timestamp in Unix nanoseconds.
+    Nanos,
+    /// A decimal with this scale, as the Base64 of its unscaled value.
+    Decimal(i8),
+    /// A decimal as an object with `scale` and `value`.
+    VariableDecimal,
+}
+
+impl FieldEncoding {
+    /// Whether a column of `column_type` holds the converted values.
+    pub(crate) fn fits(self, column_type: &ColumnType) -> bool {
+        match self {
+            Self::Millis | Self::Micros | Self::Nanos => *column_type == ColumnType::Timestamp,
+            Self::Decimal(_) | Self::VariableDecimal => {
+                matches!(column_type, ColumnType::Decimal(..) | ColumnType::Double)
+            }
+        }
+    }
 }
 
 /// The records of a topic that are the rows of its table.
@@ -129,8 +167,14 @@ impl TableSpec {
         self.rows != RowSource::View && !self.columns.is_empty()
     }
 
+    /// Whether the values are JSON without a schema or an envelope, and no statement has chosen
+    /// among their fields.
+    pub fn is_plain_json(&self) -> bool {
+        !self.is_declared && !self.has_connect_envelope && self.reader_schema.is_none()
+    }
+
     /// The key and the value of `record`, if they may need a schema.
-    pub fn registry_data<'r>(
+    pub(crate) fn registry_data<'r>(
         &self,
         record: &'r Record,
     ) -> impl Iterator<Item = &'r [u8]> + use<'r> {

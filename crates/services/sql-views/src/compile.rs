@@ -8,7 +8,9 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::default_table_source::source_as_provider;
 use datafusion::common::DFSchema;
 use datafusion::execution::SessionState;
-use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, TableScan, Union, Unnest};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, TableScan, Union, Unnest, lit,
+};
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::{Metadata, RowSource};
@@ -36,7 +38,8 @@ mod time_roles;
 /// The first word of a layout, with the semantics of such views. New views get the last one. Add a
 /// version when the result of an expression, or the format of the state or of the repartition
 /// topics, changes.
-const VERSIONS: [(&str, Semantics); 2] = [("v1", Semantics::V1), ("v2", Semantics::V2)];
+const VERSIONS: [(&str, Semantics); 3] =
+    [("v1", Semantics::V1), ("v2", Semantics::V2), ("v3", Semantics::V3)];
 
 /// The version in the layout of `view`, or the newest if it has none or an unknown one.
 pub(crate) fn version(view: &View) -> (&'static str, Semantics) {
@@ -65,6 +68,8 @@ struct Compiler<'t, 's> {
     state: &'s SessionState,
     client: BlockingClient,
     is_materialized: bool,
+    /// Whether a window's distinct values have their own state entries, as they do from `v3` on.
+    splits_distinct_values: bool,
     grace_ms: i64,
     topics: BTreeMap<String, TopicStream<'t>>,
     stages: Vec<String>,
@@ -91,6 +96,7 @@ pub(crate) fn compile(
             runtime: tokio::runtime::Handle::current(),
         },
         is_materialized: view.is_materialized,
+        splits_distinct_values: !matches!(version(view).1, Semantics::V1 | Semantics::V2),
         grace_ms: view.grace_ms,
         topics: BTreeMap::new(),
         stages: Vec::new(),
@@ -99,14 +105,24 @@ pub(crate) fn compile(
         lookup_metrics: Arc::default(),
         notices: Vec::new(),
     };
-    let flow = compiler.flow(&prepare::optimized(planned)?)?;
+    let mut plan = planned.plan.clone();
+    if view.copies_values {
+        // Only the fields of the condition are decoded, so the others can have any type.
+        plan = LogicalPlanBuilder::from(plan).project([lit(true)])?.build()?;
+    }
+    let flow = compiler.flow(&prepare::optimized(plan, &planned.state)?)?;
     let sink = Sink::new(&schema_of(planned.plan.schema()), view.is_materialized)?;
     let now = [context.client().env().clock.wall_ms()];
     let initial =
         flow.initial_rows()?.map(|rows| sink.records(&rows, &now)).transpose()?.unwrap_or_default();
     let columns = sink.columns();
-    flow.finish(view.is_materialized, move |changes, timestamps| sink.records(changes, timestamps))
-        .to(topic);
+    let records = match view.copies_values {
+        true => flow.copy_records()?,
+        false => {
+            flow.finish(view.is_materialized, move |changes, times| sink.records(changes, times))
+        }
+    };
+    records.to(topic);
     let Compiler { stages, layout, has_windows, lookup_metrics, notices, topics, .. } = compiler;
     drop(topics);
     if has_windows {
@@ -260,7 +276,10 @@ impl<'t> Compiler<'t, '_> {
             }
             Ok(outputs)
         });
-        let latest = Latest { forgets_deletions: table.rows == RowSource::View };
+        let latest = Latest {
+            forgets_deletions: table.rows == RowSource::View,
+            is_debezium: table.is_debezium,
+        };
         Ok(Flow::of_changes(
             versions.repartition(&name).process(&name, latest),
             codec,

@@ -12,4 +12,4 @@ mod statements;
 mod status;
 
 pub use runner::{Runner, RunnerSettings};
-pub use statements::{create, drop, show_views, wait_for};
+pub use statements::{create, drop, show_views, wait_for, warn_about_views};

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_client::{Client, Offset, SharedLog};
-use keld_sql_engine::definitions::{self, Definition, Definitions};
+use keld_sql_engine::definitions::{self, Definition, Entries};
 use keld_sql_engine::{Engine, ErrorKind, Result, Settings, StatementContext};
 use keld_transport::timer;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::statements::APPLICATION_PREFIX;
-use view_task::ViewTask;
+use view_task::{StopReason, ViewTask};
 
 mod view_task;
 
@@ -43,8 +43,8 @@ pub struct Runner {
     settings: RunnerSettings,
 }
 
-/// The running views by application ID. Dropping the sender stops a view.
-type Running = BTreeMap<String, (watch::Sender<()>, JoinHandle<()>)>;
+/// The running views by application ID. Sending or dropping the sender stops a view.
+type Running = BTreeMap<String, (watch::Sender<StopReason>, JoinHandle<()>)>;
 
 impl Runner {
     /// Creates a runner.
@@ -64,7 +64,7 @@ impl Runner {
             () = self.follow(&mut running) => {}
             () = shutdown => {}
         }
-        stop(running).await;
+        stop(running, StopReason::Shutdown).await;
     }
 
     async fn follow(self: &Arc<Self>, running: &mut Running) {
@@ -96,7 +96,7 @@ impl Runner {
             snapshot => snapshot?.ranges.pop(),
         };
         let Some(range) = range else {
-            stop(std::mem::take(running)).await;
+            stop(std::mem::take(running), StopReason::Dropped).await;
             timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
             return Ok(());
         };
@@ -108,22 +108,31 @@ impl Runner {
         Ok(())
     }
 
-    async fn apply(self: &Arc<Self>, definitions: Definitions, running: &mut Running) {
-        let views = definitions
-            .into_iter()
-            .filter_map(|(name, Definition { view, .. })| Some((name, view?)));
+    async fn apply(self: &Arc<Self>, definitions: Entries<Definition>, running: &mut Running) {
+        let Entries { valid, invalid } = definitions;
+        let views =
+            valid.into_iter().filter_map(|(name, Definition { view, .. })| Some((name, view?)));
         let wanted: BTreeMap<_, _> = views
             .filter(|(_, it)| !it.is_dropped)
             .map(|it| (it.1.application.clone(), it))
             .collect();
-        let (kept, dropped) =
-            std::mem::take(running).into_iter().partition(|(it, _)| wanted.contains_key(it));
+
+        // A newer version may have written an invalid definition, so its view and state stay.
+        let is_dropped = |application: &str| {
+            let name =
+                application.strip_prefix(APPLICATION_PREFIX).and_then(|it| it.rsplit_once('-'));
+            !wanted.contains_key(application)
+                && name.is_none_or(|(name, _)| !invalid.contains_key(name))
+        };
+        let (dropped, kept) =
+            std::mem::take(running).into_iter().partition(|(it, _)| is_dropped(it));
         *running = kept;
-        stop(dropped).await;
-        self.remove_state(|application| !wanted.contains_key(application));
+        stop(dropped, StopReason::Dropped).await;
+        self.remove_state(is_dropped);
+
         for (application, (name, view)) in wanted {
             running.entry(application).or_insert_with(|| {
-                let (sender, stop) = watch::channel(());
+                let (sender, stop) = watch::channel(StopReason::Shutdown);
                 (
                     sender,
                     tokio::spawn(ViewTask { runner: Arc::clone(self), name, view, stop }.run()),
@@ -149,7 +158,10 @@ impl Runner {
     }
 }
 
-async fn stop(running: Running) {
+async fn stop(running: Running, reason: StopReason) {
+    for (sender, _) in running.values() {
+        sender.send_replace(reason);
+    }
     let tasks: Vec<JoinHandle<()>> = running.into_values().map(|(_, task)| task).collect();
     for task in tasks {
         if let Err(error) = task.await {

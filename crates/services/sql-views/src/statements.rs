@@ -9,11 +9,16 @@ use keld_transport::timer;
 
 mod create;
 mod drop;
+mod drop_permissions;
 mod progress;
+mod topic_configs;
+mod warnings;
 
 pub use create::create;
 pub use drop::drop;
+pub(crate) use progress::wait_for_inputs;
 pub use progress::{show_views, wait_for};
+pub use warnings::warn_about_views;
 
 /// The start of every view's application ID, and so of its internal topics and its group.
 pub(crate) const APPLICATION_PREFIX: &str = "_keld-sql-";

@@ -15,6 +15,7 @@ use keld_terminal::stdio::Terminal;
 use serde_json::{Value, json};
 
 use crate::executor::{Executor, Response};
+use crate::memory_guard;
 use crate::output::{Cells, ResultEncoder};
 
 /// The most that the page displays. An export has no limit.
@@ -22,10 +23,6 @@ const DISPLAYED_ROWS_MAX: usize = 1000;
 const DISPLAYED_BYTES_MAX: usize = 8 << 20;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The memory for fetched records and for the process itself.
-const UNCOUNTED_MIB: u64 = 256;
-const MEMORY_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 fn send(terminal: &mut Terminal, event: &str, data: &Value) {
     terminal.write(format!("event: {event}\ndata: {data}\n\n").as_bytes());
@@ -60,25 +57,14 @@ pub(crate) async fn run(
     }
 }
 
-/// Ends the process if it outgrows `memory_limit` by far. DataFusion does not count the memory of
-/// expressions such as `repeat`, and the console's queries run on a broker's host.
+/// Ends the process if it outgrows its memory limit, because the console's queries run on a broker's
+/// host.
 pub(crate) fn guard_memory(memory_limit_mib: u32) {
-    let kib_max = (2 * u64::from(memory_limit_mib) + UNCOUNTED_MIB) << 10;
-    // Other systems than Linux have no such file.
-    while let Ok(status) = std::fs::read_to_string("/proc/self/status") {
-        let resident = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        let kib = resident.and_then(|it| it.trim_end_matches("kB").trim().parse::<u64>().ok());
-        if kib > Some(kib_max) {
-            let error = format!("the query needs more than {} MiB of memory", kib_max >> 10);
-            send(
-                &mut Terminal::process(),
-                "trouble",
-                &json!({ "error": error, "hint": "run it with `keld sql`" }),
-            );
-            std::process::exit(1);
-        }
-        std::thread::park_timeout(MEMORY_CHECK_INTERVAL);
-    }
+    let Some(mib_max) = memory_guard::wait_for_excess(memory_limit_mib, || 0) else { return };
+    let error = format!("the query needs more than {mib_max} MiB of memory");
+    let trouble = json!({ "error": error, "hint": "run it with `keld sql`" });
+    send(&mut Terminal::process(), "trouble", &trouble);
+    std::process::exit(1);
 }
 
 /// Runs the statements, of which only the last may return rows.

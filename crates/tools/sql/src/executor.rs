@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use keld_sql_engine::statement::{Statement, TransactionCommand};
+use keld_sql_engine::statement::{Query, Statement, TransactionCommand};
 use keld_sql_engine::table::Tables;
-use keld_sql_engine::{ErrorKind, Result, Rows, Session, StatementContext};
+use keld_sql_engine::{ErrorKind, Planned, Result, Rows, Session, StatementContext};
 
 /// A session, and what it may do.
 pub(crate) struct Executor {
@@ -36,6 +36,18 @@ pub(crate) fn writes(statement: &Statement) -> bool {
     )
 }
 
+/// Starts a planned query, with warnings about the views that it reads.
+pub(crate) async fn run_query(
+    context: &Arc<StatementContext>,
+    query: &Query,
+    planned: Planned,
+) -> Result<Rows> {
+    if !query.is_catalog() {
+        keld_sql_views::warn_about_views(context, &planned.tables).await;
+    }
+    planned.run(context).await
+}
+
 impl Executor {
     /// Runs `statement`, up to its first row. `context` collects its warnings.
     pub(crate) async fn execute(
@@ -58,9 +70,10 @@ impl Executor {
     ) -> Result<Response> {
         let (session, done) = (&mut self.session, |tag: &str| Response::Done(tag.to_uppercase()));
         Ok(match statement {
-            Statement::Query(query) => Response::Rows(
-                session.plan(context, query, &Tables::new()).await?.run(context).await?,
-            ),
+            Statement::Query(query) => {
+                let planned = session.plan(context, query, &Tables::new()).await?;
+                Response::Rows(run_query(context, query, planned).await?)
+            }
             Statement::ShowTables => Response::Rows(Session::show_tables(context).await?),
             Statement::ShowViews => Response::Rows(keld_sql_views::show_views(context).await?),
             Statement::Describe { name, is_latest } => {

@@ -18,8 +18,10 @@ use keld_terminal::stdio::Terminal;
 
 mod events;
 mod executor;
+mod memory_guard;
 mod output;
 mod postgres;
+mod query_process;
 mod script;
 mod server;
 mod shell;
@@ -49,17 +51,22 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &SqlArgs, terminal: &mut Terminal) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .thread_stack_size(STACK_BYTES)
-        .enable_all()
-        .build()?;
-    if arguments.exit_with_parent {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if query_process::is_current() {
+        // One query occupies a thread per core, and the sessions must still respond.
+        builder.worker_threads(std::thread::available_parallelism().map_or(1, usize::from) + 2);
+    }
+    let runtime = builder.thread_stack_size(STACK_BYTES).enable_all().build()?;
+
+    if arguments.exit_with_parent && !query_process::is_current() {
         runtime.spawn_blocking(|| {
             std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
             std::process::exit(0);
         });
     }
-    arguments.warnings().into_iter().for_each(|warning| terminal.error(warning));
+    if !query_process::is_current() {
+        arguments.warnings().into_iter().for_each(|warning| terminal.error(warning));
+    }
     let outcome = run_on(&runtime, arguments, terminal);
     // Waiting would block on the task that reads standard input.
     runtime.shutdown_background();

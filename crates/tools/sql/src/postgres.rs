@@ -4,8 +4,9 @@
 //! that has started to send rows.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use keld_cli::SqlArgs;
@@ -42,24 +43,30 @@ pub(crate) struct Server {
     tls: Option<TlsAcceptor>,
     /// The sessions by process ID and secret key, for cancel requests.
     sessions: Mutex<HashMap<(i32, i32), Arc<Notify>>>,
+    /// Why the process is about to exit, for the sessions with a running statement.
+    exit_reason: OnceLock<String>,
+}
+
+pub(crate) fn listen(address: &str) -> Result<std::net::TcpListener, Failure> {
+    std::net::TcpListener::bind(address).map_err(|error| {
+        Failure::failed(format!("cannot listen on {address}: {error}"))
+            .with_hint("choose another address with --listen, or --listen none to run only views")
+    })
 }
 
 impl Server {
-    pub(crate) async fn bind(
+    /// Checks the configuration for a listener at `address`.
+    pub(crate) fn new(
         arguments: &SqlArgs,
         engine: Engine,
         client: Client,
         settings: Settings,
-    ) -> Result<(Arc<Self>, TcpListener), Failure> {
+        address: SocketAddr,
+    ) -> Result<Arc<Self>, Failure> {
         let options = &arguments.server;
         let files = options.tls_certificate.as_deref().zip(options.tls_key.as_deref());
         let tls = files.map(|(certificate, key)| tls_acceptor(certificate, key)).transpose()?;
-        let listener = TcpListener::bind(&options.listen).await.map_err(|error| {
-            Failure::failed(format!("cannot listen on {}: {error}", options.listen)).with_hint(
-                "choose another address with --listen, or --listen none to run only views",
-            )
-        })?;
-        let is_local = listener.local_addr()?.ip().is_loopback();
+        let is_local = address.ip().is_loopback();
         let authentication =
             Authentication::new(client, is_local, tls.is_some(), options.allow_anonymous)?;
         let server = Self {
@@ -69,8 +76,23 @@ impl Server {
             authentication,
             tls,
             sessions: Mutex::default(),
+            exit_reason: OnceLock::new(),
         };
-        Ok((Arc::new(server), listener))
+        Ok(Arc::new(server))
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, HashMap<(i32, i32), Arc<Notify>>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn session_count(&self) -> usize {
+        self.sessions().len()
+    }
+
+    /// Ends the running statements and their sessions with a fatal error.
+    pub(crate) fn end_statements(&self, reason: String) {
+        self.exit_reason.get_or_init(|| reason);
+        self.sessions().values().for_each(|cancel| cancel.notify_waiters());
     }
 
     pub(crate) async fn accept(self: Arc<Self>, listener: TcpListener) {

@@ -1,17 +1,21 @@
 //! `keld sql --serve`: runs the views, and accepts PostgreSQL clients.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use keld_cli::SqlArgs;
 use keld_client::Client;
-use keld_ops::command_error::Outcome;
+use keld_ops::command_error::{Failure, Outcome};
 use keld_sql_engine::{Engine, Settings};
 use keld_sql_views::{Runner, RunnerSettings};
 use keld_terminal::stdio::Terminal;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 
-use crate::postgres::Server;
+use crate::postgres::{self, Server};
+use crate::query_process;
 
 const CONNECT_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -30,6 +34,10 @@ pub(crate) async fn run(
         .with_writer(std::io::stderr)
         .try_init()
         .ok();
+    if query_process::is_current() {
+        return query_process::run(arguments, engine, client, settings).await;
+    }
+
     let (mut interrupt, mut terminate) =
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut shutdown = std::pin::pin!(async move {
@@ -40,25 +48,45 @@ pub(crate) async fn run(
     });
     let options = &arguments.server;
     if options.listen != "none" {
-        let (server, listener) =
-            Server::bind(arguments, engine.clone(), client.clone(), settings).await?;
-        terminal.line(format!("Listening for PostgreSQL clients on {}", listener.local_addr()?));
+        let listener = postgres::listen(&options.listen)?;
+        let address = listener.local_addr()?;
+        // An invalid configuration must stop this process, not only its child.
+        Server::new(arguments, engine.clone(), client.clone(), settings, address)?;
+        query_process::supervise(listener)?;
+        terminal.line(format!("Listening for PostgreSQL clients on {address}"));
         terminal.flush();
-        tokio::spawn(server.accept(listener));
     }
     let cluster_id = tokio::select! {
         id = cluster_id(&client) => id?,
         () = &mut shutdown => return Ok(()),
     };
     let root = options.state_dir.clone().unwrap_or_else(|| std::env::temp_dir().join("keld-sql"));
+    let state_directory =
+        root.join(cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_"));
+    make_private(&state_directory).map_err(|error| {
+        Failure::failed(format!("cannot use {}: {error}", state_directory.display()))
+            .with_hint("choose a directory that belongs to this user with --state-dir")
+    })?;
     let settings = RunnerSettings {
-        state_directory: root
-            .join(cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_")),
+        state_directory,
         threads: options.threads.into(),
         failover_timeout: Duration::from_secs(options.failover_timeout.into()),
     };
     Runner::new(engine, client, settings).run(shutdown).await;
     Ok(())
+}
+
+/// Creates a directory that only this user can read, because the state of views holds records.
+fn make_private(directory: &Path) -> std::io::Result<()> {
+    if let Err(error) = std::fs::create_dir_all(directory) {
+        // Queries need no state directory, and each view reports its own failure.
+        tracing::warn!(%error, path = %directory.display(), "cannot create the state directory");
+        return Ok(());
+    }
+    if std::fs::metadata(directory)?.permissions().mode() & 0o077 == 0 {
+        return Ok(());
+    }
+    std::fs::set_permissions(directory, Permissions::from_mode(0o700))
 }
 
 /// Waits for the cluster, which may start after this process.

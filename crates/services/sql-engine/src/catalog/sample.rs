@@ -23,8 +23,11 @@ const BYTES_MAX: usize = 4 << 20;
 /// Binary data can look like the wire format, so only this many schema IDs are looked up.
 const SCHEMAS_MAX: usize = 32;
 
-/// Returns the table of all records of `topic`.
-pub(super) async fn infer(context: &StatementContext, topic: &str) -> Result<TableSpec> {
+/// Returns the table of all records of `topic`, and the sampled records.
+pub(super) async fn infer(
+    context: &StatementContext,
+    topic: &str,
+) -> Result<(TableSpec, Vec<Record>)> {
     let records = sample(context, topic).await?;
     let keys = || records.iter().filter_map(|record| record.key.as_deref());
     let values = || records.iter().filter_map(|record| record.value.as_deref());
@@ -73,7 +76,9 @@ pub(super) async fn infer(context: &StatementContext, topic: &str) -> Result<Tab
         // Only the records show which message of a Protobuf schema the topic uses.
         let indexes = seen.first().map(|(_, it)| it.clone()).filter(|it| !it.is_empty());
         let indexes = indexes.unwrap_or_else(|| vec![0]);
-        described.splice(..0, latest.map(|schema| from_schema::columns(&schema, &indexes)));
+        let schema = latest.and_then(|id| schemas.get(id));
+        described.splice(..0, schema.map(|schema| from_schema::columns(&schema, &indexes)));
+        table.reader_schema = latest.or(seen.last().map(|(id, _)| *id));
     }
     table.has_registry_values = !described.is_empty();
     let mut all = Inference::default();
@@ -94,7 +99,7 @@ pub(super) async fn infer(context: &StatementContext, topic: &str) -> Result<Tab
              registry does not have"
         ));
     }
-    Ok(table)
+    Ok((table, records))
 }
 
 async fn sample(context: &StatementContext, topic: &str) -> Result<Vec<Record>> {

@@ -10,7 +10,7 @@ use keld_record::{Header, Record};
 
 use super::range_reader::size;
 use super::{Scan, TrackedReader};
-use crate::decode::RecordDecoder;
+use crate::decode::{RecordDecoder, envelope};
 use crate::table::NO_KEY;
 use crate::{OffsetRange, Result};
 
@@ -46,8 +46,16 @@ pub(super) async fn newest_records(
                         scan.context.bad_record(&range.partition, record.offset.get(), NO_KEY)?;
                         continue;
                     };
-                    added += size(&record) + ENTRY_BYTES;
-                    let replaced = newest.insert(key.into_owned(), detached(&record));
+                    let mut kept = detached(&record);
+                    if scan.table.is_debezium
+                        && let Some(previous) = newest.get(&*key).and_then(|it| it.value.as_deref())
+                        && let Some(event) = record.value.as_deref()
+                        && let Some(filled) = envelope::fill_unchanged_event(event, previous)
+                    {
+                        kept.value = Some(filled.into());
+                    }
+                    added += size(&kept) + ENTRY_BYTES;
+                    let replaced = newest.insert(key.into_owned(), kept);
                     freed += replaced.map_or(0, |old| size(&old) + ENTRY_BYTES);
                 }
                 memory.try_resize(memory.size() + added - freed)?;

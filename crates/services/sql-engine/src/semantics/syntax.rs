@@ -5,11 +5,13 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, CharacterLength, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-    FunctionArgumentList, FunctionArguments, Ident, LimitClause, ObjectName, Query, Statement,
-    TableAlias, TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut,
-    visit_expressions,
+    ArrayElemTypeDef, BinaryOperator, CharacterLength, DataType, ExactNumberInfo, Expr, Function,
+    FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, LimitClause,
+    ObjectName, Query, Statement, TableAlias, TableAliasColumnDef, TableFactor, Value,
+    VisitMut as _, VisitorMut, visit_expressions,
 };
+
+use super::Semantics;
 
 /// PostgreSQL's names of functions, with DataFusion's.
 const FUNCTIONS: &[(&str, &str)] =
@@ -18,9 +20,10 @@ const FUNCTIONS: &[(&str, &str)] =
 struct Rewriter {
     /// The unqualified column names in the statement, in lowercase.
     columns: BTreeSet<String>,
+    semantics: Semantics,
 }
 
-pub(crate) fn rewrite(statement: &mut Statement) {
+pub(crate) fn rewrite(statement: &mut Statement, semantics: Semantics) {
     let mut columns = BTreeSet::new();
     let ControlFlow::<Infallible>::Continue(()) = visit_expressions(&*statement, |expr| {
         if let Expr::Identifier(name) = expr {
@@ -28,7 +31,7 @@ pub(crate) fn rewrite(statement: &mut Statement) {
         }
         ControlFlow::Continue(())
     });
-    let ControlFlow::Continue(()) = statement.visit(&mut Rewriter { columns });
+    let ControlFlow::Continue(()) = statement.visit(&mut Rewriter { columns, semantics });
 }
 
 /// A call of the function `name`.
@@ -93,6 +96,19 @@ fn fit_precision(data_type: &mut DataType, constant: &Value) {
     }
 }
 
+/// Makes `FLOAT` double precision, unless it asks for at most 24 bits. In DataFusion it is `REAL`.
+fn widen_float(data_type: &mut DataType) {
+    match data_type {
+        DataType::Float(ExactNumberInfo::None | ExactNumberInfo::Precision(25..)) => {
+            *data_type = DataType::DoublePrecision;
+        }
+        DataType::Array(
+            ArrayElemTypeDef::AngleBracket(item) | ArrayElemTypeDef::SquareBracket(item, _),
+        ) => widen_float(item),
+        _ => {}
+    }
+}
+
 impl VisitorMut for Rewriter {
     type Break = Infallible;
 
@@ -145,6 +161,12 @@ impl VisitorMut for Rewriter {
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         if let Expr::Cast { expr: operand, .. } = expr {
             read_json_as_text(operand);
+        }
+        match expr {
+            _ if self.semantics == Semantics::V2 => {}
+            Expr::Cast { data_type, .. } => widen_float(data_type),
+            Expr::TypedString(constant) => widen_float(&mut constant.data_type),
+            _ => {}
         }
         match expr {
             Expr::Cast {

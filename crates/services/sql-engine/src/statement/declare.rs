@@ -14,6 +14,9 @@ use crate::{ErrorKind, Result};
 
 const IF_NOT_EXISTS: [Keyword; 3] = [Keyword::IF, Keyword::NOT, Keyword::EXISTS];
 
+/// Stands for every option whose name has a dot.
+const TOPIC_CONFIGS: &str = "topic configs such as \"retention.ms\" = '-1'";
+
 /// Parses the words that name a kind of object, in the form of `Definition::kind`.
 fn parse_kind(parser: &mut Parser<'_>) -> Option<&'static str> {
     if parser.parse_keywords(&[Keyword::MATERIALIZED, Keyword::VIEW]) {
@@ -57,8 +60,10 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             .with_hint("create one with another name, move its readers, and drop the old one"));
     }
     let is_materialized = kind != "stream";
-    let known: &[&str] =
-        if is_materialized { &["partitions"] } else { &["partitions", "grace", "idle_timeout"] };
+    let known: &[&str] = match is_materialized {
+        true => &["partitions", TOPIC_CONFIGS],
+        false => &["partitions", "grace", "idle_timeout", TOPIC_CONFIGS],
+    };
     let options = parse_options(parser, known)?;
     parser.expect_keyword_is(Keyword::AS)?;
     let text = source.text_from(parser.peek_token_ref().span.start).to_owned();
@@ -86,7 +91,8 @@ fn parse_options(parser: &mut Parser<'_>, known: &[&str]) -> Result<BTreeMap<Str
         };
         let name = key.value.to_lowercase();
         let value = value.value.clone().into_string().unwrap_or_else(|| value.to_string());
-        if !known.contains(&name.as_str()) || options.insert(name, value).is_some() {
+        let kind = if name.contains('.') { TOPIC_CONFIGS } else { name.as_str() };
+        if !known.contains(&kind) || options.insert(name, value).is_some() {
             return Err(invalid());
         }
     }

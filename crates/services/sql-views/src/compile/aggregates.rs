@@ -15,7 +15,9 @@ use super::prepare::unsupported;
 use super::time_roles::{TimeRole, role_of};
 use crate::changes::{Change, RowCodec, schema_of};
 use crate::operators::accumulator::{Call, Function};
-use crate::operators::aggregate::{CallInput, Calls, FIELD_PREFIX, GLOBAL_KEY, PartialAggregate};
+use crate::operators::aggregate::{
+    CallInput, Calls, FIELD_PREFIX, GLOBAL_KEY, PartialAggregate, WindowDistinct,
+};
 
 impl<'t> Compiler<'t, '_> {
     pub(super) fn aggregate(&mut self, aggregate: &Aggregate) -> Result<Flow<'t>> {
@@ -52,7 +54,7 @@ impl<'t> Compiler<'t, '_> {
             window: window.map(|(key, distance_ms, _)| (key, distance_ms)),
         };
         let name = self.add_stage("aggregate", &codec.describe());
-        let partials = input
+        let mut partials = input
             .finish(false, move |changes, timestamps| partial.apply(changes, timestamps))
             .repartition(&name);
         let Some((.., size_ms)) = window else {
@@ -67,6 +69,12 @@ impl<'t> Compiler<'t, '_> {
         // window of 1 ms holds exactly one SQL window, and a longer grace keeps it open to the end.
         let grace = Duration::from_millis((size_ms - 1 + self.grace_ms).unsigned_abs());
         let windows = Windows::Tumbling { size: Duration::from_millis(1), grace };
+        if self.splits_distinct_values && calls.0.iter().any(|call| call.keeps_values) {
+            let store = format!("{name}-distinct");
+            partials = partials.process(&store, WindowDistinct(calls.clone()));
+            // The values must outlive their window, which closes 1 ms after its grace period.
+            self.topology.forget_behind_watermark(&store, grace + Duration::from_secs(1));
+        }
         let (start, add) = (calls.clone(), calls.clone());
         let closed = partials.group_by_key().windowed(windows).on_close();
         let closed = closed.aggregate(

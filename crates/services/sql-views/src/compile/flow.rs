@@ -84,6 +84,24 @@ impl<'t> Flow<'t> {
         stateless::apply(&self.steps, decode(codec, [initial].into_iter())?)
     }
 
+    /// Attaches the pending filters, and passes on the topic's records that they keep.
+    pub(super) fn copy_records(self) -> Result<TopicStream<'t>> {
+        let Upstream::Topic(stream, source) = self.upstream else {
+            return Err(ErrorKind::Invalid.error("only a filter of one topic can copy its records"));
+        };
+        let steps = self.steps;
+
+        Ok(stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
+            let decoded = source.decode(&source::records(inputs), false).map_err(batch_error)?;
+            let kept = stateless::apply(&steps, decoded.changes).map_err(batch_error)?;
+            let copy = |Origin { input, key, .. }| {
+                let record = &inputs[input];
+                BatchOutput { input, key, value: record.value.clone(), timestamp: record.timestamp }
+            };
+            Ok(kept.into_iter().flat_map(|changes| changes.origins).map(copy).collect())
+        }))
+    }
+
     /// Attaches the pending operators, and `emit` behind them. `emit` also gets the timestamp of
     /// each input record.
     pub(super) fn finish<K: 'static, V: 'static>(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Volatility};
 use datafusion::optimizer::Optimizer;
 use datafusion::optimizer::eliminate_cross_join::EliminateCrossJoin;
@@ -11,7 +12,7 @@ use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::replace_distinct_aggregate::ReplaceDistinctWithAggregate;
 use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
-use keld_sql_engine::{ErrorKind, Planned, Result, SqlError};
+use keld_sql_engine::{ErrorKind, Result, SqlError};
 
 /// The error for an operator that views lack.
 pub(super) fn unsupported(what: &str) -> SqlError {
@@ -23,19 +24,14 @@ pub(super) fn unsupported(what: &str) -> SqlError {
 
 /// Returns the plan to compile. DataFusion's default rules change between versions and depend on
 /// statistics, and so would the layout of the state.
-pub(super) fn optimized(planned: &Planned) -> Result<LogicalPlan> {
-    planned.plan.apply(|node| {
+pub(super) fn optimized(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+    plan.apply(|node| {
         check_operator(node)?;
         node.apply_expressions(|root| {
             root.apply(|expr| Ok(check_expression(expr).map(|()| TreeNodeRecursion::Continue)?))
         })
     })?;
-    let state = &planned.state;
-    let analyzed = state.analyzer().execute_and_check(
-        planned.plan.clone(),
-        state.config_options(),
-        |_, _| {},
-    )?;
+    let analyzed = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
     let optimizer = Optimizer::with_rules(vec![
         Arc::new(SimplifyExpressions::new()),
         Arc::new(ReplaceDistinctWithAggregate::new()),

@@ -7,7 +7,7 @@ use datafusion::arrow::array::AsArray as _;
 use datafusion::arrow::datatypes::TimestampMicrosecondType;
 use datafusion::common::HashMap;
 use datafusion::physical_expr::PhysicalExpr;
-use keld_sql_engine::Result;
+use keld_sql_engine::{ErrorKind, Result};
 use keld_streams::{BatchOutput, Context, Json, ProcessError, Processor, Record};
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,13 @@ use crate::changes::{Change, Changes, Origin, RowCodec};
 
 /// The JSON fields of an aggregation's rows start with this letter.
 pub(crate) const FIELD_PREFIX: &str = "a";
+
+/// The longest key of a state entry, a little below the limit of the files on disk.
+const STATE_KEY_BYTES_MAX: usize = 65_000;
+
+/// The most bytes of distinct values in one change of a group. JSON can make them six times longer,
+/// which still fits a record.
+const PARTIAL_BYTES_MAX: usize = 4 << 20;
 
 /// The state of one group, or a change of it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -114,8 +121,84 @@ impl PartialAggregate {
                 }
             }
         }
+
+        let is_one_record = changes.origins.windows(2).all(|it| it[0].input == it[1].input);
+        for output in &outputs {
+            self.check_size(&output.key, &output.value, is_one_record)?;
+        }
         Ok(outputs)
     }
+
+    /// Rejects a change that could not be sent or stored. The batch is then halved, until it fits or
+    /// one record is left, so no other record of the group is lost.
+    fn check_size(&self, key: &[u8], change: &GroupState, is_one_record: bool) -> Result<()> {
+        let texts = change.calls.iter().flat_map(|call| call.values.keys()).filter_map(|value| {
+            if let Value::Text(text) = value { Some(text.as_str()) } else { None }
+        });
+
+        if !is_one_record && texts.clone().map(str::len).sum::<usize>() > PARTIAL_BYTES_MAX {
+            return Err(ErrorKind::Limit.error("the distinct values of one batch are too large"));
+        }
+
+        // A window keeps such a value in the entry of its group instead.
+        let is_too_long = |text: &str| {
+            key.len() + 6 * text.len() > STATE_KEY_BYTES_MAX
+                && key.len() + serde_json::Value::from(text).to_string().len() > STATE_KEY_BYTES_MAX
+        };
+        if key.len() > STATE_KEY_BYTES_MAX
+            || self.window.is_none() && texts.clone().any(is_too_long)
+        {
+            return Err(ErrorKind::Limit.error(format!(
+                "a group's key and a distinct value can have at most {STATE_KEY_BYTES_MAX} bytes"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Counts each distinct value of a stream's window once, before the window's own state gets the
+/// change. That state is one record, so it could not hold them.
+///
+/// The state has an empty entry for each `group key, NUL, call, NUL, value`.
+pub(crate) struct WindowDistinct(pub(crate) Calls);
+
+impl Processor for WindowDistinct {
+    type Key = Bytes;
+    type Value = GroupState;
+    type StateKey = Bytes;
+    type StateValue = ();
+    type OutKey = Bytes;
+    type OutValue = GroupState;
+
+    fn process(
+        &self,
+        record: Record<'_, Bytes, GroupState>,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        let mut change = record.value.clone();
+        for (index, (accumulator, call)) in change.calls.iter_mut().zip(&*self.0.0).enumerate() {
+            let prefix = values_prefix(record.key, index);
+            for (value, weight) in std::mem::take(&mut accumulator.values) {
+                let entry = value_entry(&prefix, &value)?;
+                if entry.len() > STATE_KEY_BYTES_MAX {
+                    accumulator.values.insert(value, weight);
+                } else if context.get(&entry)?.is_none() {
+                    context.put(&entry, &())?;
+                    accumulator.count(call, &value, 1);
+                }
+            }
+        }
+        context.forward(Record { key: record.key, value: &change, timestamp: record.timestamp })
+    }
+}
+
+/// The start of the state keys of one call's values in one group.
+fn values_prefix(key: &[u8], call: usize) -> Vec<u8> {
+    [key, format!("\0{call}\0").as_bytes()].concat()
+}
+
+fn value_entry(prefix: &[u8], value: &Value) -> Result<Bytes, ProcessError> {
+    Ok([prefix, &serde_json::to_vec(value).map_err(ProcessError::new)?].concat().into())
 }
 
 impl Calls {
@@ -130,7 +213,7 @@ impl Calls {
         }
     }
 
-    /// The result of a closed window, whose state holds its own distinct values.
+    /// The result of a closed window, including the distinct values that its own state holds.
     pub(crate) fn close(&self, key: &Bytes, mut state: GroupState) -> Change {
         for (accumulator, call) in state.calls.iter_mut().zip(&*self.0) {
             std::mem::take(&mut accumulator.values)
@@ -161,9 +244,7 @@ impl Calls {
     ) -> Result<(), ProcessError> {
         let mut lost_extreme = false;
         for (value, weight) in std::mem::take(&mut accumulator.values) {
-            let entry = Bytes::from(
-                [prefix, &serde_json::to_vec(&value).map_err(ProcessError::new)?].concat(),
-            );
+            let entry = value_entry(prefix, &value)?;
             let before = context.get(&entry)?.map_or(0, |state| state.rows);
             match before + weight {
                 0 => context.remove(&entry)?,
@@ -213,12 +294,7 @@ impl Processor for Calls {
         self.merge(&mut state, value);
         for (index, (accumulator, call)) in state.calls.iter_mut().zip(&*self.0).enumerate() {
             if !accumulator.values.is_empty() {
-                Self::store_values(
-                    call,
-                    &[&key[..], format!("\0{index}\0").as_bytes()].concat(),
-                    accumulator,
-                    context,
-                )?;
+                Self::store_values(call, &values_prefix(key, index), accumulator, context)?;
             }
         }
         if state.rows == 0 {

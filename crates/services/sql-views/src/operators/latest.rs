@@ -1,5 +1,6 @@
 //! Turns the records of each key into changes of its latest row.
 
+use keld_sql_engine::decode::fill_unchanged;
 use keld_streams::{Context, Json, ProcessError, Processor, Record};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,8 @@ pub(crate) struct Versions<T>(Vec<Version<T>>);
 pub(crate) struct Latest {
     /// Whether a key is in one partition only, so that its deletion need not be remembered.
     pub(crate) forgets_deletions: bool,
+    /// Whether rows can have Debezium's placeholder for a value that an update left unchanged.
+    pub(crate) is_debezium: bool,
 }
 
 impl Json for Version<String> {}
@@ -60,7 +63,14 @@ impl Processor for Latest {
     ) -> Result<(), ProcessError> {
         let mut versions = context.get(key)?.unwrap_or_default();
         let before = versions.current().cloned();
-        versions.update(value.clone());
+        let mut version = value.clone();
+        if self.is_debezium
+            && let (Some(row), Some(before)) = (&mut version.row, &before)
+            && let Some(filled) = fill_unchanged(row.as_bytes(), before.as_bytes())
+        {
+            *row = String::from_utf8_lossy(&filled).into_owned();
+        }
+        versions.update(version);
         let after = versions.current().cloned();
         match after {
             None if self.forgets_deletions => context.remove(key)?,

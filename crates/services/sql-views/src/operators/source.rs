@@ -73,8 +73,7 @@ pub(crate) fn records(inputs: &[TopicInput]) -> Vec<(i32, Record)> {
 impl TopicSource {
     pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
         let schemas = self.client.context.schemas();
-        let missing =
-            schemas.missing(records.iter().flat_map(|(_, it)| self.table.registry_data(it)));
+        let missing = schemas.missing_for(&self.table, records.iter().map(|(_, record)| record));
         if !missing.is_empty() {
             let schemas = Arc::clone(schemas);
             self.client.wait(async move { schemas.load(missing).await })?;

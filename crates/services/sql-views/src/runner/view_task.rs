@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::Runner;
 use crate::compile::{Compiled, compile, version};
 use crate::operators::lookup::LookupMetrics;
+use crate::statements::wait_for_inputs;
 use crate::status::{self, HEARTBEAT_INTERVAL, Status};
 
 /// How often the status is compared with the one that was last written.
@@ -26,13 +27,28 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 /// Without windows, a timestamp in the future does no harm.
 const NO_TIMESTAMP_LIMIT: Duration = Duration::from_secs(10_000 * 365 * 86_400);
 
+/// Why a runner stops a view.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StopReason {
+    Shutdown,
+    Dropped,
+}
+
+/// How a run of the view ended, if it did not fail.
+#[derive(Clone, Copy)]
+enum RunEnd {
+    Stopped,
+    /// An input has more partitions, which the next run reads.
+    InputGrew,
+}
+
 pub(super) struct ViewTask {
     pub(super) runner: Arc<Runner>,
     /// The name of the view and of its topic.
     pub(super) name: String,
     pub(super) view: View,
     /// Changes or closes when the view must stop.
-    pub(super) stop: watch::Receiver<()>,
+    pub(super) stop: watch::Receiver<StopReason>,
 }
 
 fn application_error(error: ApplicationError) -> SqlError {
@@ -43,24 +59,45 @@ impl ViewTask {
     pub(super) async fn run(self) {
         let context = StatementContext::new(&self.runner.client, SessionSettings::default());
         let mut stop = self.stop.clone();
-        while let Err(error) = self.run_once(&context).await {
+        // The counts of this runner's earlier runs.
+        let mut counted = Status::default();
+        loop {
+            let error = match self.run_once(&context, &mut counted).await {
+                Ok(RunEnd::Stopped) => break,
+                Ok(RunEnd::InputGrew) => continue,
+                Err(error) => error,
+            };
             tracing::warn!(view = self.name, %error, "the view has failed and will be restarted");
-            self.report(
-                &context,
-                Some(&Status { error: Some(error.message), ..Status::default() }),
-            )
-            .await;
+            self.report(&context, &Status { error: Some(error.message), ..counted.clone() }).await;
             tokio::select! {
                 () = timer::sleep(&*context.client().env().clock, RESTART_BACKOFF) => {}
                 _ = stop.changed() => break,
             }
         }
-        self.report(&context, None).await;
+
+        // Without a time, the status keeps its counts but does not stand for a live runner.
+        let is_kept = *stop.borrow() == StopReason::Shutdown && counted != Status::default();
+        self.write_status(&context, is_kept.then_some(&counted)).await;
     }
 
-    /// Returns without an error only when the view must stop.
-    async fn run_once(&self, context: &Arc<StatementContext>) -> Result<()> {
+    async fn run_once(
+        &self,
+        context: &Arc<StatementContext>,
+        counted: &mut Status,
+    ) -> Result<RunEnd> {
+        let mut stop = self.stop.clone();
         self.check_topics(context).await?;
+
+        // A stream never revises a row, so it must not join or close windows on half a backfill.
+        if !self.view.is_materialized {
+            let fresh = StatementContext::new(&self.runner.client, SessionSettings::default());
+            tokio::select! {
+                caught_up = wait_for_inputs(&fresh, &self.name, &self.view) => caught_up?,
+                () = self.report_waiting(context, counted) => {}
+                _ = stop.changed() => return Ok(RunEnd::Stopped),
+            }
+        }
+
         let mut session = self.runner.engine.session(
             self.runner.client.clone(),
             "",
@@ -81,14 +118,23 @@ impl ViewTask {
         };
         let application = starting.await.map_err(application_error)?;
         tracing::info!(view = self.name, "started a view");
-        let mut stop = self.stop.clone();
         let ended = tokio::select! {
-            ended = application.wait_async() => ended.map_err(application_error),
-            error = self.monitor(context, &application, &lookups) => Err(error),
-            _ = stop.changed() => Ok(()),
+            ended = application.wait_async() => match ended {
+                Err(error @ ApplicationError::PartitionsAdded { .. }) => {
+                    tracing::info!(view = self.name, %error, "restarting a view");
+                    Ok(RunEnd::InputGrew)
+                }
+                ended => ended.map(|()| RunEnd::Stopped).map_err(application_error),
+            },
+            error = self.monitor(context, &application, &lookups, counted) => Err(error),
+            _ = stop.changed() => Ok(RunEnd::Stopped),
         };
+
+        let counts = application.counts();
+        counted.late += counts.late;
+        counted.bad_records += counts.dead;
         if let Err(error) = application.stop_async().await
-            && ended.is_ok()
+            && matches!(ended, Ok(RunEnd::Stopped))
         {
             tracing::warn!(view = self.name, %error, "the view did not stop cleanly");
         }
@@ -119,28 +165,30 @@ impl ViewTask {
         context: &StatementContext,
         application: &Application,
         lookups: &LookupMetrics,
+        counted: &Status,
     ) -> SqlError {
         let clock = &*context.client().env().clock;
         let (mut written, mut repeat_at) = (None, clock.monotonic());
         loop {
             let counts = application.counts();
-            let status = Some(Status {
+            let status = Status {
                 watermark_ms: application.watermark(),
                 state_bytes: application.state_bytes() as u64
                     + lookups.bytes.load(Ordering::Relaxed),
-                late: counts.late,
-                bad_records: counts.dead + lookups.bad_records.load(Ordering::Relaxed),
+                late: counted.late + counts.late,
+                bad_records: counted.bad_records + counts.dead,
+                bad_lookup_records: lookups.bad_records.load(Ordering::Relaxed),
                 ..Status::default()
-            });
-            if status != written || clock.monotonic() >= repeat_at {
+            };
+            if Some(&status) != written.as_ref() || clock.monotonic() >= repeat_at {
                 // The application itself reports an unreachable cluster.
                 if let Err(error) = self.check_topics(context).await
                     && error.kind == ErrorKind::UnknownTable
                 {
                     return error;
                 }
-                self.report(context, status.as_ref()).await;
-                (written, repeat_at) = (status, clock.monotonic() + HEARTBEAT_INTERVAL);
+                self.report(context, &status).await;
+                (written, repeat_at) = (Some(status), clock.monotonic() + HEARTBEAT_INTERVAL);
             }
             timer::sleep(clock, STATUS_INTERVAL).await;
         }
@@ -157,11 +205,24 @@ impl ViewTask {
         Ok(())
     }
 
-    async fn report(&self, context: &StatementContext, status: Option<&Status>) {
+    /// Reports that the view waits for its inputs, unless that ends quickly. Never returns.
+    async fn report_waiting(&self, context: &StatementContext, counted: &Status) {
+        let clock = &*context.client().env().clock;
+        timer::sleep(clock, STATUS_INTERVAL).await;
+        loop {
+            self.report(context, &Status { is_waiting: true, ..counted.clone() }).await;
+            timer::sleep(clock, HEARTBEAT_INTERVAL).await;
+        }
+    }
+
+    async fn report(&self, context: &StatementContext, status: &Status) {
         let written_ms = context.client().env().clock.wall_ms();
-        let status = status.map(|status| Status { written_ms, ..status.clone() });
+        self.write_status(context, Some(&Status { written_ms, ..status.clone() })).await;
+    }
+
+    async fn write_status(&self, context: &StatementContext, status: Option<&Status>) {
         let key = status::key(&self.view.application, &self.runner.id);
-        if let Err(error) = status::write(context, &key, status.as_ref()).await {
+        if let Err(error) = status::write(context, &key, status).await {
             tracing::warn!(view = self.name, %error, "cannot write the status of the view");
         }
     }

@@ -13,6 +13,7 @@ use keld_sql_engine::windows::interval_ms;
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
 use super::APPLICATION_PREFIX;
+use super::topic_configs::{self, is_topic_config};
 use crate::compile::{Compiled, compile};
 
 /// Leaves room for the prefix and the suffixes of the internal topics.
@@ -33,6 +34,7 @@ pub async fn create(
             ErrorKind::AlreadyExists.error(format!("{} {name} already exists", existing.kind()));
         return if create.if_not_exists { Ok(()) } else { Err(error) };
     }
+    context.check_definition(name)?;
     let topic =
         name.parse::<TopicName>().ok().filter(|_| name.len() <= NAME_BYTES_MAX).ok_or_else(
             || {
@@ -60,10 +62,14 @@ pub async fn create(
         grace_ms: duration("grace", DEFAULT_GRACE)?,
         idle_timeout_ms: duration("idle_timeout", DEFAULT_IDLE_TIMEOUT)?,
         is_dropped: false,
+        copies_values: !create.is_materialized
+            && create.query.only_filters()
+            && planned.tables.values().all(|table| table.is_plain_json()),
     };
     let Compiled { columns, stages, layout, has_windows, initial, notices, .. } =
         compile(&planned, &view, name, context)?;
-    if let Some(option) = options.keys().find(|option| *option != "partitions" && !has_windows) {
+    let is_for_windows = |option: &&String| *option != "partitions" && !is_topic_config(option);
+    if let Some(option) = options.keys().find(is_for_windows).filter(|_| !has_windows) {
         return Err(ErrorKind::Invalid.error(format!(
             "the option {option} has no effect on a stream that does not aggregate windows"
         )));
@@ -77,9 +83,7 @@ pub async fn create(
     let partitions = partitions
         .ok_or_else(|| ErrorKind::Invalid.error("partitions must be a positive integer"))?;
     let mut new = NewTopic::new(topic.clone()).with_partitions(partitions);
-    if create.is_materialized {
-        new = new.with_config("cleanup.policy", "compact");
-    }
+    new.configs = topic_configs::choose(context, &view, options).await?;
     // Of two statements with the same name, only one can create the topic.
     view.topic_ids.insert(name.clone(), definitions::create_topic(context, new).await?);
     let stored = async {

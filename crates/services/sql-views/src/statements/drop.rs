@@ -5,7 +5,7 @@ use keld_sql_engine::definitions::{self, Definition, View};
 use keld_sql_engine::statement::Name;
 use keld_sql_engine::{ErrorKind, Result, StatementContext};
 
-use super::{find, pause, unknown};
+use super::{drop_permissions, find, pause, unknown};
 use crate::status::{self, Statuses};
 
 /// Removes a declaration, or a view with its topic and its state. The definition is deleted last,
@@ -17,6 +17,7 @@ pub async fn drop(
     if_exists: bool,
 ) -> Result<()> {
     let definitions = context.definitions().await?;
+    context.check_definition(&name.text)?;
     let Some((name, definition)) = find(definitions, name) else {
         return if if_exists { Ok(()) } else { Err(unknown(kind, name)) };
     };
@@ -35,12 +36,20 @@ pub async fn drop(
             let error = ErrorKind::Invalid.error(format!("{} {reader} reads {name}", other.kind()));
             return Err(error.with_hint(format!("drop {reader} first")));
         }
+        drop_permissions::check(context, &definition.topic, view).await?;
+
         let dropped = Definition {
             view: Some(View { is_dropped: true, ..view.clone() }),
             ..definition.clone()
         };
         definitions::write(context, name, Some(&dropped)).await?;
-        delete_group(context, view).await?;
+        if let Err(error) = delete_group(context, view).await {
+            // Nothing is deleted yet, so the view can continue.
+            if error.kind == ErrorKind::Denied {
+                definitions::write(context, name, Some(definition)).await?;
+            }
+            return Err(error);
+        }
         delete_topics(context, &definition.topic, view).await?;
         for (key, _) in Statuses::read(context).await?.of(&view.application).collect::<Vec<_>>() {
             status::write(context, key, None).await?;

@@ -66,7 +66,7 @@ async fn ranges(context: &StatementContext, view: &View, topic: &str) -> Result<
     }
 }
 
-async fn lag(context: &StatementContext, view: &View) -> Result<u64> {
+pub(super) async fn lag(context: &StatementContext, view: &View) -> Result<u64> {
     let mut all = Vec::new();
     for topic in consumed_topics(view) {
         all.extend(ranges(context, view, topic).await?);
@@ -113,14 +113,17 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
             Arc::new(watermarks.collect::<TimestampMillisecondArray>().with_timezone(UTC)),
         ),
         ("state_bytes", numbers(&|view| view.sum(|it| it.state_bytes))),
-        ("late", numbers(&|view| view.sum(|it| it.late))),
-        ("bad_records", numbers(&|view| view.sum(|it| it.bad_records))),
+        ("late", numbers(&|row| statuses.late(&row.view.application))),
+        ("bad_records", numbers(&|row| statuses.bad_records(&row.view.application, now_ms))),
         ("error", texts(&|view| view.runners.iter().find_map(|it| it.error.as_deref()))),
     ];
     if views.iter().any(|view| view.runners.is_empty()) {
         context
             .progress()
             .notice("a view runs only while a `keld sql --serve` process is running".to_owned());
+    }
+    for (_, error) in context.invalid_definitions() {
+        context.progress().notice(error.message.clone());
     }
     let batch =
         RecordBatch::try_from_iter_with_nullable(columns.map(|(name, array)| (name, array, true)))?;
@@ -141,6 +144,7 @@ impl ViewRow<'_> {
             _ if self.view.is_dropped => "dropping",
             [] => "no server",
             runners if runners.iter().any(|it| it.error.is_some()) => "failed",
+            runners if runners.iter().all(|it| it.is_waiting) => "waiting",
             _ => "running",
         }
     }
@@ -166,15 +170,43 @@ pub async fn wait_for(context: &StatementContext, name: &Name) -> Result<()> {
         &mut BTreeSet::new(),
         &mut order,
     );
+    wait_in_order(context, order).await
+}
+
+/// Like [`wait_for`], for only the views that the view `name` reads.
+pub(crate) async fn wait_for_inputs(
+    context: &StatementContext,
+    name: &str,
+    view: &View,
+) -> Result<()> {
+    let definitions = context.definitions().await?;
+    let mut seen = BTreeSet::from([name]);
+    let mut order = Vec::new();
+    for table in view.tables.values() {
+        add_with_inputs(definitions, &table.topic, &mut seen, &mut order);
+    }
+    wait_in_order(context, order).await
+}
+
+async fn wait_in_order(context: &StatementContext, order: Vec<(&str, &View)>) -> Result<()> {
     for (name, view) in order {
         for topic in consumed_topics(view) {
+            if view.repartition_topics.iter().any(|it| it == topic) {
+                context.await_transactions(topic).await?;
+            }
             wait_until_processed(context, name, view, ranges(context, view, topic).await?).await?;
+        }
+        match context.await_transactions(name).await {
+            // A user who may not read the view cannot see the difference.
+            Err(error) if error.kind == ErrorKind::Denied => {}
+            ended => ended?,
         }
     }
     Ok(())
 }
 
-fn add_with_inputs<'d>(
+/// Adds the view `name` to `order`, after the views that it reads.
+pub(super) fn add_with_inputs<'d>(
     definitions: &'d Definitions,
     name: &'d str,
     seen: &mut BTreeSet<&'d str>,

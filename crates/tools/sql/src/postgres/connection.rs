@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use keld_sql_engine::ErrorKind;
 use keld_sql_engine::statement::{self, Statement, TransactionCommand};
@@ -72,7 +72,12 @@ impl Connection {
     }
 
     /// Processes messages until the client leaves. `watcher` is a second handle of the socket.
-    pub(super) async fn run(mut self, cancel: &Notify, watcher: &TcpStream) -> io::Result<()> {
+    pub(super) async fn run(
+        mut self,
+        cancel: &Notify,
+        exit_reason: &OnceLock<String>,
+        watcher: &TcpStream,
+    ) -> io::Result<()> {
         self.ready().await?;
         let mut skips_to_sync = false;
         while let Some(message) = self.socket.receive().await? {
@@ -90,6 +95,9 @@ impl Connection {
                 // A busy query leaves no budget for this branch.
                 () = tokio::task::unconstrained(closed(watcher)) => break,
             };
+            if let Some(reason) = exit_reason.get() {
+                return self.socket.refuse("53200", reason.clone()).await;
+            }
             match handled {
                 Ok(()) => {}
                 Err(Failed::Connection(error)) => return Err(error),

@@ -15,7 +15,7 @@ use pgwire::messages::response::CommandComplete;
 
 use super::encoding::{self, Parameter};
 use super::socket::{Failed, Socket};
-use crate::executor::{Executor, Response, returns_rows};
+use crate::executor::{Executor, Response, returns_rows, run_query};
 
 /// A parsed statement.
 pub(super) struct Prepared {
@@ -105,7 +105,8 @@ impl Portal {
                             .with_param_values(encoding::parameter_values(&parameters, &self.bind)?)
                             .map_err(SqlError::from)?;
                     }
-                    context.within_timeout(Planned { plan, ..planned }.run(&context)).await?
+                    let running = run_query(&context, query, Planned { plan, ..planned });
+                    context.within_timeout(running).await?
                 }
                 other => match executor.execute(&context, other).await? {
                     Response::Rows(rows) => rows,

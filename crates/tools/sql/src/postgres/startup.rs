@@ -1,7 +1,7 @@
 //! The start of a connection: TLS, authentication, and cancel requests.
 
 use std::io;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use keld_sql_engine::{Result, Settings};
@@ -39,12 +39,6 @@ struct Registration<'s> {
     key: (i32, i32),
 }
 
-impl Server {
-    fn sessions(&self) -> MutexGuard<'_, std::collections::HashMap<(i32, i32), Arc<Notify>>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.server.sessions().remove(&self.key);
@@ -76,7 +70,7 @@ pub(super) async fn serve(server: &Server, stream: TcpStream) -> io::Result<()> 
         socket.send(Backend::ParameterStatus(ParameterStatus::new(name.to_owned(), value))).await?;
     }
     socket.send(Backend::BackendKeyData(BackendKeyData::new(key.0, SecretKey::I32(key.1)))).await?;
-    Connection::new(socket, executor).run(&cancel, &watcher).await
+    Connection::new(socket, executor).run(&cancel, &server.exit_reason, &watcher).await
 }
 
 /// Returns `None` after a cancel request, and after sending a fatal error.

@@ -103,6 +103,16 @@ fn views_write_their_topics() {
 }
 
 #[test]
+fn views_continue_after_later_events() {
+    run(&keld(), &["test_view_lifecycle"], &[]);
+}
+
+#[test]
+fn columns_have_their_source_types() {
+    run(&keld(), &["test_source_types"], &[]);
+}
+
+#[test]
 fn views_equal_their_queries_after_kills() {
     run(&keld(), &["test_views_under_faults"], &[]);
 }

@@ -1,0 +1,104 @@
+//! Converts the decimals and timestamps of Kafka Connect and Debezium to the JSON that columns decode.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::avro_values::{decimal, time};
+use super::envelope;
+use crate::table::{FieldEncoding, TableSpec};
+use crate::types::{ColumnType, PRECISION_MAX};
+
+/// The column type of a decimal whose scale is not fixed, as for `NUMERIC` in `CREATE TABLE`.
+pub(crate) const UNSCALED_DECIMAL: ColumnType = ColumnType::Decimal(PRECISION_MAX, 10);
+
+/// The type that a field has at its source, and how its JSON must be converted.
+pub(crate) type SourceType = (ColumnType, Option<FieldEncoding>);
+
+/// Converts the fields that a table's `encodings` name.
+#[derive(Debug, Default)]
+pub(super) struct FieldConverter {
+    /// The last Connect schema, and its types. They override the table's, because a later schema
+    /// can have another scale or unit.
+    schema: Vec<u8>,
+    types: BTreeMap<String, SourceType>,
+}
+
+impl FieldConverter {
+    /// Returns `row`, which is a part of the record's `value`, if a field had to be converted. An
+    /// invalid value is left for its column to report.
+    pub(super) fn convert(
+        &mut self,
+        table: &TableSpec,
+        value: &[u8],
+        row: &[u8],
+    ) -> Option<Vec<u8>> {
+        if table.encodings.is_empty() {
+            return None;
+        }
+
+        if table.has_connect_envelope
+            && let Some([Some(schema)]) = envelope::fields(value, ["schema"])
+            && schema != self.schema
+        {
+            self.schema = schema.to_vec();
+            self.types = connect_types(schema, table.is_debezium);
+        }
+
+        envelope::replace_fields(row, |name, json| {
+            let stored = *table.encodings.get(name)?;
+            convert(self.types.get(name).map_or(Some(stored), |(_, own)| *own)?, json)
+        })
+    }
+}
+
+fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
+    let value: Value = serde_json::from_slice(json).ok()?;
+    let unscaled = |base64: &Value| keld_types::base64::decode(base64.as_str()?);
+    let converted = match encoding {
+        FieldEncoding::Millis => return None,
+        FieldEncoding::Micros => time("timestamp-micros", value.as_i64()?),
+        FieldEncoding::Nanos => time("timestamp-nanos", value.as_i64()?),
+        FieldEncoding::Decimal(scale) => decimal(&unscaled(&value)?, scale),
+        FieldEncoding::VariableDecimal => {
+            decimal(&unscaled(&value["value"])?, value["scale"].as_i64()?.try_into().ok()?)
+        }
+    };
+    Some(converted?.to_text().into_bytes())
+}
+
+/// The fields of a Connect schema whose type their JSON does not show. For a change event, these
+/// are the fields of its row.
+pub(crate) fn connect_types(schema: &[u8], is_debezium: bool) -> BTreeMap<String, SourceType> {
+    fn fields(schema: &Value) -> impl Iterator<Item = &Value> {
+        schema["fields"].as_array().into_iter().flatten()
+    }
+
+    let schema: Value = serde_json::from_slice(schema).unwrap_or_default();
+    let row = match is_debezium {
+        true => fields(&schema).find(|field| field["field"] == "after"),
+        false => Some(&schema),
+    };
+    let typed = |field: &Value| Some((field["field"].as_str()?.to_owned(), connect_type(field)?));
+    row.into_iter().flat_map(fields).filter_map(typed).collect()
+}
+
+fn connect_type(field: &Value) -> Option<SourceType> {
+    let name = field["name"].as_str()?;
+    let name = ["org.apache.kafka.connect.data.", "io.debezium.time.", "io.debezium.data."]
+        .into_iter()
+        .find_map(|package| name.strip_prefix(package))?;
+    Some(match name {
+        "Decimal" => {
+            let scale: i8 = field["parameters"]["scale"].as_str()?.parse().ok()?;
+            let column_type = ColumnType::decimal(PRECISION_MAX.into(), scale.into())?;
+            (column_type, Some(FieldEncoding::Decimal(scale)))
+        }
+        "VariableScaleDecimal" => (UNSCALED_DECIMAL, Some(FieldEncoding::VariableDecimal)),
+        "Date" => (ColumnType::Date, None),
+        "Timestamp" => (ColumnType::Timestamp, Some(FieldEncoding::Millis)),
+        "MicroTimestamp" => (ColumnType::Timestamp, Some(FieldEncoding::Micros)),
+        "NanoTimestamp" => (ColumnType::Timestamp, Some(FieldEncoding::Nanos)),
+        _ => return None,
+    })
+}

@@ -1,0 +1,87 @@
+//! Checks that the user may do every step of `DROP`, before the first one stops the view.
+
+use std::collections::BTreeSet;
+
+use keld_client::wire::Message as _;
+use keld_client::wire::messages::metadata_request::MetadataRequestTopic;
+use keld_client::wire::messages::{DescribeGroupsRequest, MetadataRequest};
+use keld_client::{ErrorCode, GroupId};
+use keld_sql_engine::definitions::View;
+use keld_sql_engine::{ErrorKind, Result, SqlError, StatementContext};
+
+use crate::status;
+
+/// An ACL operation, with its bit in the authorized operations of a response.
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Read = 3,
+    Write = 4,
+    Delete = 6,
+}
+
+impl Operation {
+    fn is_in(self, authorized: i32) -> bool {
+        authorized & (1 << self as i32) != 0
+    }
+
+    fn denied(self, resource: &str) -> SqlError {
+        ErrorKind::Denied
+            .error(format!("dropping the view needs {self:?} on {resource}"))
+            .with_hint("the view has not been changed")
+    }
+}
+
+/// Fails unless the user may delete the view's topics, its group and its statuses. Brokers report
+/// no operations for a resource that does not exist, so there the user only has to see that.
+pub(super) async fn check(context: &StatementContext, output: &str, view: &View) -> Result<()> {
+    let client = context.client();
+    let timeout = client.config().request_timeout;
+
+    let prefix = format!("{}-", view.application);
+    let listed = context.admin().list_topics(false).await?.into_iter();
+    let internal = listed.map(|topic| topic.name.to_string()).filter(|it| it.starts_with(&prefix));
+    // A topic that the user may not describe is not listed.
+    let known = [output.to_owned(), format!("{prefix}dead-letters")];
+    let deleted = known.into_iter().chain(view.repartition_topics.iter().cloned()).chain(internal);
+    let mut needed: Vec<(String, Operation)> = deleted.map(|it| (it, Operation::Delete)).collect();
+    needed.extend([Operation::Read, Operation::Write].map(|it| (status::TOPIC.to_owned(), it)));
+
+    let group = GroupId::new(view.application.as_str());
+    let coordinator = context.admin().group_coordinator(&group).await?;
+    let request = DescribeGroupsRequest {
+        groups: vec![group.as_str().into()],
+        include_authorized_operations: true,
+        ..Default::default()
+    };
+    let version = DescribeGroupsRequest::LATEST_STABLE_VERSION;
+    for found in client.call_broker(coordinator, request, version, timeout).await?.groups {
+        let has_members = found.error_code == ErrorCode::NONE && !found.members.is_empty();
+        if found.error_code == ErrorCode::GROUP_AUTHORIZATION_FAILED
+            || has_members && !Operation::Delete.is_in(found.authorized_operations)
+        {
+            return Err(Operation::Delete.denied(&format!("group {group}")));
+        }
+    }
+
+    let names: BTreeSet<&str> = needed.iter().map(|(name, _)| name.as_str()).collect();
+    let topic = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+    let request = MetadataRequest {
+        topics: Some(names.into_iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+    let version = MetadataRequest::LATEST_STABLE_VERSION;
+    for found in client.call_broker(coordinator, request, version, timeout).await?.topics {
+        let name = found.name.as_ref().map_or("", |name| name.as_str());
+        for (_, operation) in needed.iter().filter(|(topic, _)| topic == name) {
+            let exists = found.error_code == ErrorCode::NONE;
+            if found.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED
+                || exists && !operation.is_in(found.topic_authorized_operations)
+            {
+                return Err(operation.denied(&format!("topic {name}")));
+            }
+        }
+    }
+    Ok(())
+}

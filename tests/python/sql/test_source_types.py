@@ -1,0 +1,82 @@
+"""Values whose type their JSON does not show."""
+
+import unittest
+
+from support import Server, create, error, flush, output, rows, send, warnings
+
+UNCHANGED = "__debezium_unavailable_value"
+
+
+def event(row: dict[str, object], version: str = "keld-1") -> dict[str, object]:
+    return {"before": None, "after": row, "source": {"version": version}, "op": "u"}
+
+
+class SourceTypes(unittest.TestCase):
+    def test_float_is_double_precision(self):
+        query = "select '1234567.89'::float, cast(16777217 as float(53)), 16777217::float(24), array[0.1]::float[]"
+        self.assertEqual(rows(query), [(1234567.89, 16777217.0, 16777216.0, [0.1])])
+
+    def test_ordering_numbers_as_text_gives_a_warning(self):
+        create("sheet", [{"name": "Ann", "total": "9.50"}, {"name": "Bob", "total": "120.00"}])
+        for query in [
+            "select name from sheet order by total",
+            "select total as price from sheet order by price",
+            "select max(total) from sheet",
+            "select name from sheet where total > '20'",
+            "select rank() over (order by total) from sheet",
+        ]:
+            self.assertIn("is text", warnings(query), query)
+        for query in [
+            "select total::numeric as total from sheet order by total",
+            "select max(name) from sheet where total = '9.50'",
+        ]:
+            self.assertNotIn("is text", warnings(query), query)
+        self.assertIn("Cannot cast", error("select name from sheet where total > 20"))
+
+    def test_latest_has_the_types_that_a_pipe_has_stored(self):
+        create("shop.orders")
+        for number, total in [(1, "9.50"), (2, "100.00")]:
+            row = {"total": total, "placed": number * 1_000_001, "day": number, "card": "***"}
+            send("shop.orders", event(row), str(number))
+        flush()
+        self.assertIn("source types of topic shop.orders are unknown", warnings("select * from latest(shop.orders)"))
+
+        numeric = {"id": 1700, "modifier": (10 << 16) + 2 + 4}
+        types = {"total": numeric, "placed": {"id": 1114, "modifier": -1}, "day": {"id": 1082, "modifier": -1}}
+        columns = [{"name": name, "type": it, "key": False} for name, it in (types | {"card": numeric}).items()]
+        create("__keld_pipe_positions")
+        send("__keld_pipe_positions", {"columns": columns, "since_ms": 0}, "shop/*/table/shop.orders")
+        flush()
+        query = "select * from latest(shop.orders) order by total desc limit 1"
+        self.assertEqual(rows(query), [(100, "1970-01-01T00:00:02.000002Z", "1970-01-03", "***")])
+        self.assertIn("column card of topic shop.orders is read as text", warnings(query))
+
+        # A declaration still decides.
+        output("create table raw_orders (placed bigint) with (topic = 'shop.orders')")
+        self.assertEqual(rows("select max(placed) from latest(raw_orders)"), [(2_000_002,)])
+
+    def test_each_record_is_read_with_its_own_connect_schema(self):
+        def wrapped(scale: int, total: str) -> dict[str, object]:
+            decimal = {"name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": str(scale)}}
+            fields = [{"field": "total", **decimal}, {"field": "at", "name": "io.debezium.time.MicroTimestamp"}]
+            return {"schema": {"type": "struct", "fields": fields}, "payload": {"total": total, "at": 1_000_000}}
+
+        # 0x3132 is 12594.
+        create("wrapped", [wrapped(2, "MTI="), wrapped(3, "MTI=")])
+        second = "1970-01-01T00:00:01Z"
+        self.assertEqual(rows("select * from wrapped"), [(125.94, second), (12.594, second)])
+
+    def test_an_unchanged_large_value_is_taken_from_the_previous_row(self):
+        create("documents")
+        for row in [{"n": 1, "body": "long"}, {"n": 2, "body": UNCHANGED}, {"n": 3, "body": UNCHANGED}]:
+            send("documents", event(row, "3.0"), "a")
+        flush()
+        server = Server()
+        self.addCleanup(server.close)
+        output("create materialized view bodies as select * from latest(documents); wait for bodies")
+        for table in ["latest(documents)", "bodies"]:
+            self.assertEqual(rows(f"select * from {table}"), [(3, "long")])
+
+        send("documents", event({"n": 4, "body": UNCHANGED}, "3.0"), "b")
+        flush()
+        self.assertIn("REPLICA IDENTITY FULL", warnings("select * from latest(documents)"))

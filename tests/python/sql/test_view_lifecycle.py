@@ -1,0 +1,174 @@
+"""Views after ordinary later events: added partitions, other values, restarts and bad definitions."""
+
+import stat
+import time
+import unittest
+from pathlib import Path
+
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
+from support import (
+    TIMEOUT_S,
+    Server,
+    admin,
+    consume,
+    create,
+    error,
+    eventually,
+    flush,
+    objects,
+    output,
+    producer,
+    rows,
+    send,
+    topics,
+    warnings,
+)
+
+
+def status(name: str) -> dict[str, object]:
+    return next(view for view in objects("show views") if view["name"] == name)
+
+
+def config(topic: str, name: str) -> str:
+    (described,) = admin.describe_configs([ConfigResource("topic", topic)]).values()
+    return str(described.result()[name].value)
+
+
+class ViewLifecycle(unittest.TestCase):
+    server: Server
+
+    @classmethod
+    def setUpClass(cls):
+        cls.server = Server("--failover-timeout", "6")
+        cls.addClassCleanup(cls.server.close)
+
+    def test_views_continue_when_their_inputs_grow(self):
+        create("sold", [{"shop": "a"}], partitions=2)
+        create("shops", partitions=2)
+        send("shops", {"town": "Oslo"}, "a")
+        flush()
+        views = {
+            "by_shop": "select shop, count(*) n from sold group by 1",
+            "by_town": "select town, count(*) n from sold join latest(shops) s on shop = s._key group by 1",
+        }
+        for name, query in views.items():
+            output(f"create materialized view {name} as {query}; wait for {name}")
+
+        for topic, total in [("sold", 5), ("shops", 3)]:
+            admin.create_partitions([NewPartitions(topic, total)])[topic].result()
+            eventually("the partitions", lambda topic=topic, total=total: len(topics()[topic].partitions) == total)
+        # The producer's cached metadata would refuse the new partitions.
+        for topic in ["sold", "shops"]:
+            producer.list_topics(topic)
+        for partition in range(5):
+            send("sold", {"shop": "a"}, partition=partition)
+        send("shops", {"town": "Bergen"}, "a", partition=2)
+        flush()
+        self.assertEqual(rows("wait for by_shop; select * from by_shop"), [("a", 6)])
+        self.assertEqual(rows("wait for by_town; select * from by_town"), [("Bergen", 6)])
+        output("drop materialized view by_shop; drop materialized view by_town")
+
+    def test_a_stream_waits_for_the_backfill_of_a_view_that_it_joins(self):
+        create("people", partitions=2)
+        for number in range(2000):
+            send("people", {"id": number}, str(number))
+        create("visits", [{"person": number * 20} for number in range(100)])
+        output(
+            "create materialized view known as select id, count(*) n from latest(people) group by id;"
+            "create stream greeted as select person from visits join known on person = id; wait for greeted"
+        )
+        self.assertEqual(rows("select count(*) from greeted"), [(100,)])
+        output("drop stream greeted; drop materialized view known")
+
+    def test_a_filter_copies_its_records(self):
+        create("raw", [{"id": 1, "discount": None, "price": 1, "labels": {"a": 1}}])
+        output("create stream copied as select * from raw where id is null or id > 1")
+        later = b'{"id": 2, "discount": 5, "price": 1.5, "labels": {"b": 2}, "new": true}'
+        send("raw", later, "k")
+        send("raw", None, "k")
+        flush()
+        output("wait for copied")
+        self.assertEqual([(it.key(), it.value()) for it in consume("copied", 2)], [(b"k", later), (b"k", None)])
+        self.assertEqual(
+            rows("select discount + 1, price, labels.b, new from copied where id = 2"), [(6, 1.5, 2, True)]
+        )
+        output("drop stream copied")
+
+    def test_a_window_keeps_its_distinct_values_in_their_own_records(self):
+        create("seen")
+        past_ms = int(time.time() - 600) * 1000
+        # 4.5 MB of values, of which some repeat and one is too long for a key of the state.
+        for number in [*range(150), *range(10)]:
+            send("seen", {"id": f"{number:030000}"}, timestamp=past_ms)
+        for _ in range(2):
+            send("seen", {"id": "x" * 70_000}, timestamp=past_ms)
+        flush()
+        query = "select window_start, count(distinct id) n from tumble(seen, _time, interval '1 minute') group by 1"
+        output(f"create stream uniques with (idle_timeout = '1 second') as {query}")
+        self.assertEqual(eventually("the window", lambda: rows("select n from uniques")), [(151,)])
+        changelog = next(it for it in topics() if "uniques" in it and it.endswith("aggregate0-changelog"))
+        self.assertEqual(rows(f'select max(length(_value)) < 100000 from "{changelog}"'), [(True,)])
+        output("drop stream uniques")
+
+    def test_readers_learn_that_a_view_is_incomplete_also_after_a_restart(self):
+        create("paid", [{"total": 10}])
+        output("create materialized view revenue as select sum(total) total from paid")
+        output("create materialized view doubled as select total * 2 total from revenue; wait for doubled")
+        eventually("a view without problems", lambda: "warning" not in warnings("select * from doubled"))
+
+        send("paid", {"total": 19.5})
+        flush()
+        self.assertIn("view revenue is incomplete", warnings("wait for doubled; select * from doubled"))
+        eventually("the count", lambda: status("revenue")["bad_records"] == 1)
+
+        self.server.process.terminate()
+        # Closing its standard input first would make it exit without handing over its views.
+        self.server.process.wait(TIMEOUT_S)
+        self.server.process.communicate()
+        self.assertIn("no `keld sql --serve` process runs it", warnings("select * from revenue"))
+        self.server.start()
+        self.assertEqual(
+            eventually("the view", lambda: status("revenue")["servers"] and status("revenue"))["bad_records"], 1
+        )
+        with self.server.connect() as connection:
+            notices = []
+            connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+            connection.execute("select * from revenue")
+            self.assertIn("is incomplete", notices[0])
+        (directory,) = Path(self.server.directory.name).iterdir()
+        self.assertEqual(stat.S_IMODE(directory.stat().st_mode), 0o700)
+        output("drop materialized view doubled; drop materialized view revenue")
+
+    def test_a_stream_inherits_a_longer_retention_and_takes_topic_configs(self):
+        week = ConfigEntry("log.retention.ms", "604800000", incremental_operation=AlterConfigOpType.SET)
+        (broker,) = admin.list_topics(timeout=TIMEOUT_S).brokers
+        resource = ConfigResource("broker", str(broker), incremental_configs=[week])
+        admin.incremental_alter_configs([resource])[resource].result()
+
+        for name, retention, options, expected in [
+            ("forever", "-1", "", "-1"),
+            ("year", "31536000000", "", "31536000000"),
+            ("hour", "3600000", "", "604800000"),
+            ("chosen", "-1", """with ("retention.ms" = '60000')""", "60000"),
+        ]:
+            create(f"kept_{name}", [{"n": 1}], config={"retention.ms": retention})
+            output(f"create stream of_{name} {options} as select n from kept_{name}")
+            self.assertEqual(config(f"of_{name}", "retention.ms"), expected)
+            output(f"drop stream of_{name}")
+        query = "select n from kept_hour"
+        self.assertIn("retention.msec", error(f"""create stream no with ("retention.msec" = '1') as {query}"""))
+        self.assertIn(
+            "only compacted", error(f"""create materialized view no with ("retention.ms" = '1') as {query}""")
+        )
+
+    def test_an_invalid_definition_affects_only_its_own_name(self):
+        create("plain", [{"n": 1}])
+        output("create table declared (n int) with (topic = 'plain')")
+        send("_keld_sql", {"topic": 5}, "broken")
+        flush()
+        self.assertEqual(
+            rows("create stream after_it as select n from plain; wait for after_it; select * from after_it"), [(1,)]
+        )
+        self.assertIn("key broken in topic _keld_sql is invalid", warnings("show views"))
+        self.assertIn("is invalid", error("select * from broken"))
+        output("drop stream after_it")
