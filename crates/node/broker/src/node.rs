@@ -14,6 +14,7 @@ use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::shares::Shares;
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::cleaner::Cleaner;
+use crate::data_plane::replicas::directory_assignments::Assignments;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::{LogDirectories, LogsError};
@@ -98,6 +99,7 @@ pub struct Node {
     moves: Arc<DirectoryMoves>,
     schemas: Arc<SchemaRules>,
     cleaner: Arc<Cleaner>,
+    assignments: Arc<Assignments>,
     /// `None` if tiered storage is off.
     tiering: Option<Arc<TieringManager>>,
     #[cfg(test)]
@@ -209,6 +211,7 @@ impl Node {
             moves: data_plane.moves,
             schemas: data_plane.schemas,
             cleaner: data_plane.cleaner,
+            assignments: data_plane.assignments,
             #[cfg(test)]
             remote: base.remote,
             tiering: data_plane.tiering,
@@ -283,10 +286,9 @@ impl Node {
         spawn.spawn("background", Box::pin(Arc::clone(&self.maintenance).run()));
         spawn.spawn("cleaner", Box::pin(Arc::clone(&self.cleaner).run()));
         if roles.broker {
-            let (context, partitions) = (&self.node_context, &self.partitions);
-            let scrub = scrubber::run(Arc::clone(context), Arc::clone(partitions));
+            let scrub = scrubber::run(Arc::clone(&self.node_context), Arc::clone(&self.partitions));
             spawn.spawn("scrub", Box::pin(scrub));
-            let repair = peer_repair::run(Arc::clone(context), Arc::clone(partitions));
+            let repair = peer_repair::run(Arc::clone(&self.assignments));
             spawn.spawn("repair", Box::pin(repair));
         }
         spawn.spawn("groups", Box::pin(Arc::clone(&self.groups).run_timer()));

@@ -88,7 +88,7 @@ pub(super) struct DataPlane {
     pub(super) reader: Option<Arc<RemoteReader>>,
     pub(super) tiering_status: Arc<StatusSource>,
     touched: Arc<DirtyPartitions>,
-    assignments: Arc<Assignments>,
+    pub(super) assignments: Arc<Assignments>,
     committers: Arc<GroupCommitters>,
 }
 

@@ -3,16 +3,20 @@
 //! A follower's fetcher repairs it only from the leader. This task also serves a damaged leader, a
 //! leader that is corrupt at the same place, and the findings of a scrub. It fetches as a consumer,
 //! because only consumers can read from followers.
+//!
+//! A damaged replica that this cannot repair steps aside if another one is in sync: it is assigned
+//! to the lost directory, which removes it from the ISR, the ELR and the leadership. `Assignments`
+//! reports its real directory again at once, but it rejoins only after its fetcher has repaired it.
 
 use crate::common::node_context::NodeContext;
-use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::directory_assignments::Assignments;
 use bytes::Bytes;
 use keld_controller::controllers_support_reports;
 use keld_env::Address;
 use keld_log::Patch;
 use keld_replication::Partition;
 use keld_transport::Peer;
-use keld_types::{BrokerId, Offset};
+use keld_types::{BrokerId, DirectoryId, Offset};
 use keld_wire::messages::FetchRequest;
 use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use std::sync::Arc;
@@ -26,26 +30,27 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const FETCH_BYTES: i32 = 256 << 10;
 
 /// Repairs the node's corrupt replicas until it stops.
-pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) {
+pub(crate) async fn run(assignments: Arc<Assignments>) {
+    let node_context = &assignments.node_context;
     while node_context.sleep_unless_stopped(TICK).await {
-        for partition in partitions.partitions() {
-            while !node_context.is_stopping() && repair_some(&node_context, &partition).await {}
+        for partition in assignments.partitions.partitions() {
+            while !node_context.is_stopping() && repair_some(node_context, &partition).await {}
+            if must_step_aside(node_context, &partition) {
+                let name = partition.topic_partition();
+                tracing::warn!(partition = %name, "the damaged replica leaves the ISR");
+                assignments.try_assign(&[(partition.id(), DirectoryId::LOST)]).await;
+            }
         }
     }
 }
 
-/// Whether the replica is damaged and could be elected, although another one is in sync. Older
-/// controllers would let the last two replicas step aside at once.
+/// Whether the replica is damaged and could be elected, although another one is in sync.
 fn must_step_aside(node_context: &NodeContext, partition: &Partition) -> bool {
     if !partition.is_damaged() {
         return false;
     }
     let local = node_context.config().node_id;
-    let image = node_context.image();
-    if !controllers_support_reports(&image) {
-        return false;
-    }
-    image.partition(partition.id()).is_some_and(|known| {
+    node_context.image_now().partition(partition.id()).is_some_and(|known| {
         let is_electable = known.isr.contains(&local) || known.elr.contains(&local);
         is_electable && known.isr.iter().any(|id| *id != local)
     })

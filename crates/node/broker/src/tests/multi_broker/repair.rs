@@ -94,6 +94,18 @@ fn two_replicas_with_damage_in_different_places_repair_each_other() {
 }
 
 #[test]
+fn a_leader_that_lost_its_segment_steps_aside_and_copies_it_again() {
+    let cluster = Cluster::new(3);
+    let bytes = fill(&cluster, &[1, 2, 3]);
+    keld_env::Disk::remove_file(cluster.disk(1), Path::new(SEGMENT)).unwrap();
+    cluster.ask(1, wire::DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
+    assert_eq!(cluster.node(1).troubled_partitions().len(), 1);
+
+    cluster.wait("another replica leads", |cluster| cluster.known(2, 0).leader.get() > 1);
+    wait_until_intact(&cluster, &bytes);
+}
+
+#[test]
 fn the_scrub_repairs_a_running_leader_and_follower() {
     let cluster = Cluster::with(3, |_| vec![("keld.scrub.interval.ms", "20000".to_owned())]);
     let bytes = fill(&cluster, &[1, 2, 3]);

@@ -27,7 +27,7 @@ pub(super) fn damaged(snapshot: &ClusterSnapshot) -> Vec<Finding> {
             plural(found.len(), "replica")
         );
         let remedy = format!(
-            "restore the files or fix their ownership, and restart broker {id}; or accept the loss and delete the records with `kafka-delete-records`"
+            "corrupt records are repaired from another replica if one has them; if this persists, restore the files or fix their ownership, and restart broker {id}; or accept the loss and delete the records with `kafka-delete-records`"
         );
         findings.push(Finding::new(Level::Critical, what, remedy).about(found));
     }
