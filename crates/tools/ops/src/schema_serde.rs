@@ -75,18 +75,13 @@ impl Schemas {
             (&mut record.value, value_header, value_format),
         ] {
             if let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) {
-                *data = self.shown_with(format, data.clone(), header.as_deref()).await?;
+                *data = self.shown(format, data.clone(), header.as_deref()).await?;
             }
         }
         Ok(())
     }
 
-    /// Like [`Self::show`], for a key or a value that starts with its schema ID.
-    pub async fn shown(&mut self, format: ValueFormat, value: Bytes) -> Result<Bytes, Failure> {
-        self.shown_with(format, value, None).await
-    }
-
-    async fn shown_with(
+    async fn shown(
         &mut self,
         format: ValueFormat,
         value: Bytes,

@@ -324,8 +324,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
             start_offset::keep_in_range(terminal, &admin, &mut consumer, offset).await?;
         }
     }
-    let schemas = Schemas::new(&client, verb.value_format())
+    let mut schemas = Schemas::new(&client, verb.value_format())
         .or_else(|| Schemas::new(&client, verb.key_format.unwrap_or_default()));
+    if let (Some(schemas), Some(search)) = (&mut schemas, &search) {
+        schemas.set_zero_values(search.reads_value_fields() || search.reads_key_fields());
+    }
     let mut stop = Stop::on_signals(env)?;
     let scan = ScanTotals {
         is_reported: search.is_some(),
@@ -460,12 +463,8 @@ impl Reading<'_> {
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
         if let Some(schemas) = &mut self.schemas {
             for record in &mut records {
-                let key = (&mut record.key, self.verb.key_format.unwrap_or_default());
-                for (data, format) in [key, (&mut record.value, self.verb.value_format())] {
-                    if let Some(data) = data.as_mut().filter(|_| format != ValueFormat::Raw) {
-                        *data = schemas.shown(format, data.clone()).await?;
-                    }
-                }
+                let key_format = self.verb.key_format.unwrap_or_default();
+                schemas.show(record, [key_format, self.verb.value_format()]).await?;
             }
         }
         Ok(records)

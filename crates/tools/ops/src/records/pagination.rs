@@ -16,6 +16,7 @@ use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::command_error::Failure;
+use crate::schema_serde::schema_headers;
 use crate::search::{ScannedFetch, Search, scan_range};
 use crate::shared_arguments::topic_name;
 use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};
@@ -177,8 +178,9 @@ impl Source {
                 found: VecDeque::new(),
             };
             for record in self.scan_window(sample).await?.0.found {
-                for data in [&record.key, &record.value] {
-                    match self.renderer.read(data.as_ref()).await {
+                let headers = schema_headers(&record);
+                for (data, header) in [&record.key, &record.value].into_iter().zip(headers) {
+                    match self.renderer.read(data.as_ref(), header.as_deref(), false).await {
                         Some((_, Ok(_))) => return Ok(Encoding::Schema),
                         Some((_, Err(reason))) => encoding = Encoding::Undecodable(reason),
                         None => {}

@@ -113,15 +113,10 @@ impl RecordRenderer {
         }
     }
 
-    /// Decodes a key or value with the schema whose ID it starts with. Returns that ID with the
-    /// decoded text or an error, or `None` if the data has no schema ID.
-    pub(super) async fn read(&self, data: Option<&Bytes>) -> Option<(i32, Result<String, String>)> {
-        self.read_with(data, None, false).await
-    }
-
-    /// Like [`Self::read`], for data whose schema a record `header` may name. The ID is 0 if that
-    /// header cannot be resolved.
-    pub(super) async fn read_with(
+    /// Decodes a key or value with the schema that `header` or else its prefix names. Returns the
+    /// schema's ID with the decoded text or an error, or `None` if the data has no schema. The ID is
+    /// 0 if the header cannot be resolved.
+    pub(super) async fn read(
         &self,
         data: Option<&Bytes>,
         header: Option<&[u8]>,
@@ -169,7 +164,7 @@ impl RecordRenderer {
         let mut is_decoded = true;
         let headers = schema_headers(&record);
         for (data, header) in [&mut record.key, &mut record.value].into_iter().zip(headers) {
-            match self.read_with(data.as_ref(), header.as_deref(), has_zero_values).await {
+            match self.read(data.as_ref(), header.as_deref(), has_zero_values).await {
                 Some((_, Ok(text))) => *data = Some(text.into()),
                 Some((_, Err(_))) => is_decoded = false,
                 None => {}
@@ -185,7 +180,7 @@ impl RecordRenderer {
         for (name, data, header) in
             [("key", &mut record.key, key_header), ("value", &mut record.value, value_header)]
         {
-            match self.read_with(data.as_ref(), header.as_deref(), false).await {
+            match self.read(data.as_ref(), header.as_deref(), false).await {
                 Some((id, Ok(text))) => {
                     notes.push((format!("{name}_schema"), json!(id)));
                     *data = Some(text.into());
