@@ -9,6 +9,7 @@ pub(crate) mod manager;
 pub(crate) mod metadata;
 mod metadata_client;
 mod metadata_follower;
+mod object_audit;
 mod object_store_access;
 mod obsolete_segments;
 pub(crate) mod planner_input;

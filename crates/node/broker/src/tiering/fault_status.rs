@@ -35,6 +35,8 @@ pub(super) enum PartitionWork {
     /// A new leader's search for the end of the uploaded records.
     Recovery,
     Read,
+    /// The periodic search for missing objects.
+    Audit,
     Maintenance,
 }
 

@@ -7,6 +7,7 @@
 use super::deletion::Deleter;
 use super::fault_status::{FaultSlot, PartitionWork, StoreWork};
 use super::metadata_follower::MetadataFollower;
+use super::object_audit;
 use super::obsolete_segments::Sweeper;
 use super::planner_input::{has_turned_tiering_off, topic_config};
 use super::replica_task::{ReplicaTasks, RoundOutcome, TaskMemory};
@@ -71,7 +72,13 @@ impl TieringManager {
     /// Runs the background tasks of tiered storage until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let work = async {
-            tokio::join!(self.follower.run(), self.tick(), self.sweeper.run(), self.probe_store())
+            tokio::join!(
+                self.follower.run(),
+                self.tick(),
+                self.sweeper.run(),
+                self.probe_store(),
+                object_audit::run(&self.remote, &self.partitions)
+            )
         };
         tokio::select! {
             biased;
