@@ -1,5 +1,5 @@
 //! Share groups on the partition leader: record acquisition and acknowledgement
-//! (`docs/design/shares.md`).
+//! (`docs/design/share-groups.md`).
 //!
 //! [`Shares`] holds a [`keld_shares::SharePartition`] per group and locally led partition. It loads
 //! the state from the share coordinator and writes changes back.
