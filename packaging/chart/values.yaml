@@ -22,7 +22,7 @@ storage:
   # Defaults to the Kubernetes cluster's default StorageClass.
   className: ""
 
-# Broker options, with Kafka's names (docs/config.md), such as `log.retention.hours: 24`.
+# Broker options, with Kafka's names (docs/reference/configuration.md), such as `log.retention.hours: 24`.
 config: {}
 
 # TLS certificates of the nodes.

@@ -1,6 +1,6 @@
 //! `cargo xtask codegen [--check]`: generates the code of `crates/formats/wire` and
-//! `docs/protocol.md` from the schemas in `crates/formats/wire/schemas`. With `--check` it only
-//! compares.
+//! `docs/reference/protocol-support.md` from the schemas in `crates/formats/wire/schemas`. With
+//! `--check` it only compares.
 //!
 //! The output is committed, formatted with rustfmt, and a pure function of the schemas.
 
@@ -109,7 +109,10 @@ fn generate(groups: &Groups) -> anyhow::Result<BTreeMap<PathBuf, String>> {
     );
     let every = message_index::every(groups);
     files.insert("crates/formats/wire/tests/it/every.rs".into(), format!("{HEADER}{every}"));
-    files.insert("docs/protocol.md".into(), message_index::document(&apis, groups));
+    files.insert(
+        "docs/reference/protocol-support.md".into(),
+        message_index::document(&apis, groups),
+    );
     Ok(files)
 }
 

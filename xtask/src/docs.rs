@@ -1,13 +1,13 @@
-//! `cargo xtask docs [--check]`: writes `docs/config.md` from the table of options; with `--check`
-//! it only compares.
+//! `cargo xtask docs [--check]`: writes `docs/reference/configuration.md` from the table of
+//! options; with `--check` it only compares.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 
-/// Runs `cargo xtask docs`: writes `docs/config.md`, or with `--check` verifies that it is up to
-/// date.
+/// Runs `cargo xtask docs`: writes `docs/reference/configuration.md`, or with `--check` verifies
+/// that it is up to date.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,

@@ -27,7 +27,7 @@ enum Language {
 pub(crate) fn run() -> Result<()> {
     let exempt: Vec<&str> = EXEMPTIONS.lines().filter(|line| !line.starts_with('#')).collect();
     let mut files = tracked_files()?;
-    // Minified files are third-party libraries, listed in docs/dependencies.md.
+    // Minified files are third-party libraries, listed in docs/design/dependencies.md.
     files.retain(|file| !exempt.contains(&file.as_str()) && !file.ends_with(".min.js"));
     let mut problems = check(Path::new("."), &files)?;
     let gone = exempt.iter().filter(|file| !Path::new(file).exists());

@@ -3,9 +3,9 @@
 //! - Each Rust file begins with `//!` and has no marker of unfinished work.
 //! - Sans-IO crates use no I/O, clock, randomness or hash map.
 //! - A document has one top-level heading, and its paths, tests, links and anchors exist.
-//! - Each clause of `docs/semantics.md` names a test.
+//! - Each clause of `docs/reference/guarantees.md` names a test.
 //! - Only generated files are large.
-//! - `docs/dependencies.md` lists every dependency.
+//! - `docs/design/dependencies.md` lists every dependency.
 
 mod links;
 
@@ -27,7 +27,7 @@ const LARGE: [&str; 5] = [
     "Cargo.lock",
     "crates/formats/wire/src/",
     "crates/formats/wire/schemas/",
-    "docs/config.md",
+    "docs/reference/configuration.md",
     "tests/",
 ];
 
@@ -86,7 +86,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     }
     problems.extend(check_dependencies(
         &fs::read_to_string("Cargo.toml").context("read Cargo.toml")?,
-        &fs::read_to_string("docs/dependencies.md").unwrap_or_default(),
+        &fs::read_to_string("docs/design/dependencies.md").unwrap_or_default(),
     ));
     ensure!(problems.is_empty(), "{}", problems.join("\n"));
     Ok(())
@@ -200,7 +200,7 @@ fn check_tests(file: &str, text: &str, read: &dyn Fn(&str) -> String) -> Vec<Str
             problems.push(format!("{file}: there is no test `{name}` in `{path}.rs`"));
         }
     }
-    if file == "docs/semantics.md" {
+    if file == "docs/reference/guarantees.md" {
         // A clause is a paragraph that begins with its number.
         let clauses = text.split("\n\n").filter(|paragraph| paragraph.starts_with("**"));
         let untested = clauses.filter(|clause| !clause.contains(".rs::"));
@@ -222,7 +222,7 @@ fn check_dependencies(manifest: &str, document: &str) -> Vec<String> {
         .filter_map(|line| name.captures(line).map(|found| found[1].to_owned()))
         .filter(|name| !name.starts_with("keld-"))
         .filter(|name| !document.contains(&format!("| `{name}` |")))
-        .map(|name| format!("docs/dependencies.md: no line for `{name}`"))
+        .map(|name| format!("docs/design/dependencies.md: no line for `{name}`"))
         .collect()
 }
 
@@ -270,17 +270,20 @@ mod tests {
     #[test]
     fn tests_referenced_in_documents_must_exist() {
         let check = |text: &str| {
-            check_tests("docs/semantics.md", text, &|path| match path {
+            check_tests("docs/reference/guarantees.md", text, &|path| match path {
                 "a/b.rs" => "fn it_holds() {}".to_owned(),
                 _ => String::new(),
             })
         };
         assert_eq!(check("# A\n\n**1.1** It holds.\n`a/b.rs::it_holds`\n\nMore.\n"), [""; 0]);
-        assert_eq!(check("`a/b.rs::it`"), ["docs/semantics.md: there is no test `it` in `a/b.rs`"]);
+        assert_eq!(
+            check("`a/b.rs::it`"),
+            ["docs/reference/guarantees.md: there is no test `it` in `a/b.rs`"]
+        );
         assert_eq!(check("`a/c.rs::it_holds`").len(), 1);
         assert_eq!(
             check("# A\n\n**1.2** It holds.\n"),
-            ["docs/semantics.md: no test is named for **1.2**"]
+            ["docs/reference/guarantees.md: no test is named for **1.2**"]
         );
     }
 
@@ -289,7 +292,7 @@ mod tests {
         let manifest = "[workspace.dependencies]\nkeld-a = \"1\"\nbytes = \"1\"\n\n# x\nsnap = \"1\"\n[profile.dev]\nx = 1\n";
         assert_eq!(
             check_dependencies(manifest, "| `bytes` | why |"),
-            ["docs/dependencies.md: no line for `snap`"]
+            ["docs/design/dependencies.md: no line for `snap`"]
         );
     }
 }

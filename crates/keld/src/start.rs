@@ -32,7 +32,7 @@ const BLOCKING_THREADS_MAX: usize = 8;
     after_help = "Example:\n  keld storage format -t $(keld storage random-uuid) -c server.properties --standalone\n  keld start server.properties --override log.retention.hours=24"
 )]
 struct Arguments {
-    /// The node's properties file, with Kafka's option names (docs/config.md).
+    /// The node's properties file, with Kafka's option names (docs/reference/configuration.md).
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Override an option of the file (repeatable).
@@ -84,7 +84,7 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
         arguments.insecure || !config.protection.is_open_unasked,
         "{}: `listeners` is not set, so the node would accept unauthenticated clients on every \
          interface: set listeners=PLAINTEXT://127.0.0.1:9092, configure authentication \
-         (docs/security.md), or pass --insecure",
+         (docs/security/README.md), or pass --insecure",
         file()
     );
     if arguments.daemon {

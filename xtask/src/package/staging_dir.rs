@@ -49,8 +49,12 @@ impl Tree {
         ensure!(config.contains("/var/lib/keld"), "config/server.properties has no log.dirs=data");
         tree.file("etc/keld/server.properties", config.as_bytes(), 0o644)?;
         tree.file("usr/share/doc/keld/copyright", &read("LICENSE")?, 0o644)?;
-        tree.file("usr/share/doc/keld/cli.md", &read("docs/cli.md")?, 0o644)?;
-        tree.file("usr/share/doc/keld/apply.md", &read("docs/apply.md")?, 0o644)?;
+        tree.file("usr/share/doc/keld/cli.md", &read("docs/reference/command-line.md")?, 0o644)?;
+        tree.file(
+            "usr/share/doc/keld/apply.md",
+            &read("docs/operations/configuration-as-code.md")?,
+            0o644,
+        )?;
         for (shell, to) in [
             ("bash", "usr/share/bash-completion/completions/keld"),
             ("zsh", completions.zsh),

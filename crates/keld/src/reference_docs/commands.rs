@@ -13,7 +13,7 @@ const INTRODUCTION: &str = "\
 <!-- Generated from the command definitions by `UPDATE_EXPECT=1 cargo test -p keld reference`. -->
 
 This page lists every `keld` command with its options, as `keld help COMMAND` does.
-[Command line](../cli.md) shows common tasks, exit statuses and Kafka's scripts.
+[Command line](command-line.md) shows common tasks, exit statuses and Kafka's scripts.
 ";
 
 const TABLE_HEADER: &str = "\n| Argument | Description |\n|---|---|\n";

@@ -1,4 +1,4 @@
-//! Generates the source and sink tables of `docs/pipes/reference.md` from the connector types.
+//! Generates the source and sink tables of `docs/reference/connectors.md` from the connector types.
 
 use expect_test::expect_file;
 use keld_connect::KINDS;
@@ -6,7 +6,7 @@ use keld_pipes::{Kind, Setting, SettingType};
 
 use super::escape;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/pipes/reference.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/connectors.md");
 
 /// The heading at which the generated part of the connector reference page starts. The text above
 /// it is written by hand.

@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/cli.md` and `config/server.properties` as written.
+//! Runs the examples in `docs/reference/command-line.md` and `config/server.properties` as written.
 
 use std::fs;
 use std::path::Path;

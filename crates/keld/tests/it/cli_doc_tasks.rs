@@ -1,4 +1,4 @@
-//! Runs the one-line tasks of `docs/cli.md` in order, against any cluster.
+//! Runs the one-line tasks of `docs/reference/command-line.md` in order, against any cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 /// that a nearly full disk on the test machine does not fail them.
 pub(crate) const FREE_MIN: &str = "KELD_FREE_MIN";
 
-/// The text that the output of an example command in `docs/cli.md` must contain, by the example's
-/// title. Examples that are not listed only have to succeed.
+/// The text that the output of an example command in `docs/reference/command-line.md` must contain,
+/// by the example's title. Examples that are not listed only have to succeed.
 const PRINTED: [(&str, &str); 11] = [
     ("Consume a whole topic", "\n100\n"),
     ("Consume the last ten records", "91\n"),
@@ -31,11 +31,11 @@ fn search_path(binary: &Path) -> std::ffi::OsString {
         .expect("a path")
 }
 
-/// Runs every example command of `docs/cli.md` against the cluster at `address`, with `directory`
-/// as the working directory.
+/// Runs every example command of `docs/reference/command-line.md` against the cluster at `address`,
+/// with `directory` as the working directory.
 pub(crate) fn do_all(binary: &Path, directory: &Path, address: &str) {
     // Relative to this file, because the testkit's suites include it too.
-    let document = include_str!("../../../../docs/cli.md");
+    let document = include_str!("../../../../docs/reference/command-line.md");
     let rows = document.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix("` |"));
     let tasks: Vec<(String, String)> = rows
         .filter_map(|row| row.split_once(" | `"))

@@ -20,7 +20,7 @@ const INTRODUCTION: &str = "\
 
 These are the metrics that a node serves at `/metrics`.
 A metric with labels is absent while it has no series, for example on a node without cluster links.
-[Metrics](../operations/metrics.md) explains which ones to watch, and the Kafka-compatible names at `/metrics/kafka`.
+[Metrics](key-metrics.md) explains which ones to watch, and the Kafka-compatible names at `/metrics/kafka`.
 
 | Metric | Type | Labels | Description |
 |---|---|---|---|

@@ -53,7 +53,7 @@ pub(crate) fn run_script(script: &str) -> String {
 
 #[test]
 fn three_manually_started_nodes_form_a_cluster() {
-    let block = block("running.md", "## Start three nodes manually\n");
+    let block = block("running-a-cluster.md", "## Start three nodes manually\n");
     assert_eq!(block.lines().count(), 10, "the document promises ten lines");
     let (clients, controllers) = (free_base(), free_base());
     let written = ["9090 + n", "9190 + $1", "127.0.0.1:9091"];

@@ -1,5 +1,5 @@
-//! Renders the configuration reference, `docs/config.md`, from the option definitions in
-//! `definitions.tsv`.
+//! Renders the configuration reference, `docs/reference/configuration.md`, from the option
+//! definitions in `definitions.tsv`.
 
 use std::fmt::Write;
 
@@ -9,7 +9,7 @@ use crate::support_level::Support;
 use crate::synonyms::{group_synonym, topic_synonyms};
 
 /// The path of the generated reference, relative to the repository root.
-pub const DOCUMENT_PATH: &str = "docs/config.md";
+pub const DOCUMENT_PATH: &str = "docs/reference/configuration.md";
 
 const HEAD: &str = "\
 # Configuration

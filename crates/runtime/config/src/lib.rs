@@ -3,8 +3,8 @@
 //! `definitions.tsv` defines each option once: name, type, default, range, scope and description.
 //! It drives the parsing of `server.properties` ([`NodeConfig`]), topic overrides
 //! ([`TopicConfig`]), group overrides and client metrics subscriptions, as well as DescribeConfigs
-//! responses ([`describe_configs`]) and `docs/config.md`. Error messages match Kafka's. [`Text`] decodes
-//! user-written files.
+//! responses ([`describe_configs`]) and `docs/reference/configuration.md`. Error messages match
+//! Kafka's. [`Text`] decodes user-written files.
 //!
 //! The crate is sans-IO: it opens no files and reads no environment variables.
 

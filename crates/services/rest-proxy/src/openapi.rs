@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn the_reference_page_lists_every_operation() {
-        let page = include_str!("../../../../docs/rest-proxy-api.md");
+        let page = include_str!("../../../../docs/reference/rest-proxy-api.md");
         for Operation { method, path, .. } in OPERATIONS {
             let path = path.replace("/v3/clusters/{cluster}/", "…/");
             assert!(page.contains(&format!("| `{method} {path}` |")), "{method} {path}");

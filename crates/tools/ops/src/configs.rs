@@ -228,7 +228,7 @@ pub fn explain(name: &str) -> Result<Vec<ConfigDoc>, Failure> {
     let names = scopes.into_iter().flat_map(keld_config::definitions_of).map(|row| row.name);
     Err(match keld_config::nearest(name, names) {
         Some(near) => failure.with_hint(format!("did you mean {near}?")),
-        None => failure.with_hint("docs/config.md lists all configs"),
+        None => failure.with_hint("docs/reference/configuration.md lists all configs"),
     })
 }
 

@@ -117,7 +117,8 @@ pub(crate) fn translate(given: &Properties) -> Result<(Properties, Vec<Warning>)
             {
                 translated.set("keld.remote.credentials", role);
             }
-            "Keld has no such setting; docs/config.md lists its keld.remote.* options"
+            "Keld has no such setting; docs/reference/configuration.md lists its keld.remote.* \
+             options"
         }
         (None, Some(class)) => {
             return Err(ConfigError::Refused {

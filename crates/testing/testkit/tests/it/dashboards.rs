@@ -60,7 +60,7 @@ const GIVEN: &str = "
     kafka_server_replicafetchermanager_maxlag";
 
 /// The metrics that Strimzi's and Confluent's dashboards query but a Keld node does not expose.
-/// `docs/operations/metrics.md` lists the affected panels.
+/// `docs/reference/key-metrics.md` lists the affected panels.
 const LACKING: [&str; 2] = [
     // There is no request queue: the thread that reads a request also handles it.
     "kafka_network_requestmetrics_requestqueuetimems",

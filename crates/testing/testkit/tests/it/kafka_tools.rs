@@ -238,7 +238,7 @@ fn node() -> Vec<Step> {
 fn run(broker: Broker) -> (TestNode, Vec<ToolOutput>) {
     // A JVM for each node: a tool's thread that outlives its node must not disturb the other.
     let tools = &mut tools();
-    // The ACL examples in `docs/cli.md` need an authorizer.
+    // The ACL examples in `docs/reference/command-line.md` need an authorizer.
     let options = NodeOptions::default()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS");
@@ -356,8 +356,8 @@ fn kafka_tools_give_the_same_output_against_keld_and_kafka() {
     files(&keld, &mut tools());
 }
 
-/// Runs the examples in `docs/cli.md` against Apache Kafka. They are client-side, so they must work
-/// there unchanged.
+/// Runs the examples in `docs/reference/command-line.md` against Apache Kafka. They are
+/// client-side, so they must work there unchanged.
 fn everyday_tasks(kafka: &TestNode) {
     let folder = kafka.directory().join("everyday");
     fs::create_dir_all(&folder).expect("a folder");

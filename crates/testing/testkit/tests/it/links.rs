@@ -137,9 +137,10 @@ pub(crate) fn until_same(
 }
 
 /// Returns the shell code blocks in the first section of the migration guide,
-/// `docs/operations/moving.md`, in order.
+/// `docs/operations/migration-and-disaster-recovery.md`, in order.
 fn manual() -> Vec<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations/moving.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../../docs/operations/migration-and-disaster-recovery.md");
     let text = fs::read_to_string(path).expect("the manual");
     let section = text.split("\n## ").nth(1).expect("a section").to_owned();
     let blocks = section.split("```sh\n").skip(1);

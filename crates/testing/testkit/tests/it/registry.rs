@@ -284,7 +284,7 @@ fn schema_ids_stay_unique_under_concurrent_writers_and_leader_kills() {
 
 #[test]
 fn the_first_example_in_the_schema_docs_works() {
-    let page = include_str!("../../../../../docs/schemas.md");
+    let page = include_str!("../../../../../docs/applications/schema-registry.md");
     let lines = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next());
     let node = TestNode::keld().expect("a node");
     let folder = tempfile::tempdir().expect("a folder");

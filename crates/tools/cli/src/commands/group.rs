@@ -205,7 +205,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
         Group::Letters { connect, shown } => {
             let queues = groups::dead_letter_queues(&connect.admin(env)?).await?;
             if queues.is_empty() && shown.form() == OutputFormat::Table {
-                terminal.line("no share group has a dead-letter queue; see docs/queues.md");
+                terminal.line(
+                    "no share group has a dead-letter queue; see docs/applications/queues.md",
+                );
             } else {
                 let columns = ["group", "topic", "letters", "waiting"];
                 print_list(terminal, shown.form(), &columns, &queues);

@@ -31,7 +31,7 @@ Examples:
   keld pipe test shop.properties < sample.json       # output of each transform for a sample
   keld pipe run logs.properties                      # run locally instead of on the brokers
 
-docs/events.md has recipes for applications, hosts and databases.";
+docs/pipes/connectors.md has recipes for applications, hosts and databases.";
 
 const CREATE_EXAMPLES: &str = "\
 The file has one setting per line:

@@ -66,7 +66,7 @@ impl ClientListener {
                 "the console and the REST proxy are disabled: this node authenticates its \
                         clients, but no listener accepts passwords; give one SASL with \
                         SCRAM-SHA-512, or require client certificates on an https:// address in \
-                        keld.http.listeners (docs/console.md)"
+                        keld.http.listeners (docs/operations/web-console.md)"
                     .to_owned(),
             );
         };
@@ -75,7 +75,7 @@ impl ClientListener {
             return Err(format!(
                 "keld.http.listeners is reachable from other hosts, but {listener} has no \
                  authentication and is local only: enable SASL with SCRAM-SHA-512 on a listener \
-                 (docs/security.md), or set keld.http.listeners=127.0.0.1:9464"
+                 (docs/security/README.md), or set keld.http.listeners=127.0.0.1:9464"
             ));
         }
         Self::new(config, listener, bound)

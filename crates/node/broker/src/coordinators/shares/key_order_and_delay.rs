@@ -1,4 +1,5 @@
-//! Per-record delivery constraints: ordering by key and delayed delivery (`docs/queues.md`).
+//! Per-record delivery constraints: ordering by key and delayed delivery
+//! (`docs/applications/queues.md`).
 
 use super::read::StoredBatch;
 use keld_env::Monotonic;

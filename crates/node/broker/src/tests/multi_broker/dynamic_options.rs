@@ -1,4 +1,5 @@
-//! Every option that `docs/config.md` lists as dynamic and honoured must take effect at run time.
+//! Every option that `docs/reference/configuration.md` lists as dynamic and honoured must take
+//! effect at run time.
 //!
 //! A check changes options over the wire, and then finds the new value in the component that uses
 //! it (`Node::applied_settings`). An option without a check

@@ -1,4 +1,5 @@
-//! Runs the examples of `docs/events.md` and `docs/pipes`, changing only the ports and the journal.
+//! Runs the examples of `docs/pipes/connectors.md` and `docs/pipes`, changing only the ports and
+//! the journal.
 
 use super::{Killed, node, read, values};
 use keld_testkit::{TestNode, eventually, free_port, setup};
@@ -12,10 +13,10 @@ const SOURCE: &str = include_str!("doc_examples.rs");
 /// The concatenated manual pages about pipes. Their order matters, because later pages use the pipe
 /// that the first one creates.
 const PAGE: &str = concat!(
-    include_str!("../../../../../../docs/events.md"),
-    include_str!("../../../../../../docs/pipes/classes.md"),
-    include_str!("../../../../../../docs/pipes/logging.md"),
-    include_str!("../../../../../../docs/pipes/files.md"),
+    include_str!("../../../../../../docs/pipes/connectors.md"),
+    include_str!("../../../../../../docs/pipes/event-classes.md"),
+    include_str!("../../../../../../docs/pipes/log-collection.md"),
+    include_str!("../../../../../../docs/pipes/file-source.md"),
     include_str!("../../../../../../docs/pipes/iceberg.md"),
     include_str!("../../../../../../docs/pipes/transforms.md"),
     include_str!("../../../../../../docs/pipes/csv-and-json.md"),

@@ -23,7 +23,10 @@ fn parts() -> (String, String) {
         let path = setup::tests_directory().join(format!("../docs/security/{page}.md"));
         fs::read_to_string(path).expect("the page")
     };
-    (["tls", "sasl"].map(read).concat(), ["acls", "audit", "quotas", "users"].map(read).concat())
+    (
+        ["tls", "sasl"].map(read).concat(),
+        ["acls", "audit-log", "quotas", "users"].map(read).concat(),
+    )
 }
 
 /// The fenced code blocks in `language`.
