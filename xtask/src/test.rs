@@ -25,10 +25,13 @@ use selection::Selection;
 
 pub(crate) use job::SKIP_PREFIX;
 
-/// The seeds of the simulations in the extended tier (`docs/design/simulation.md`). The default
-/// tier runs the few that each simulation has built in.
-const EXTENDED_SEEDS: [(&str, &str); 2] =
-    [("KELD_SIM_SEEDS", "150"), ("KELD_SIM_LINK_SEEDS", "40")];
+/// The variable that sets each simulation's number of seeds, and that number in the extended tier
+/// (`docs/design/simulation.md`).
+const SEEDS: [(&str, &str); 3] =
+    [("KELD_SIM_SEEDS", "150"), ("KELD_SIM_LINK_SEEDS", "40"), ("KELD_SIM_TIERING_SEEDS", "20")];
+
+/// The default tier runs only the first of those seeds.
+const DEFAULT_TIER_SEEDS: &str = "4";
 
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let selection = Selection::parse(arguments)?;
@@ -74,10 +77,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 
 fn test_job(test: &executables::Test<'_>, marks: plan::Marks, selection: &Selection) -> Job {
     let mut job = Job::test(test, marks);
+    let unset = SEEDS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
     if selection.is_extended {
-        let unset = EXTENDED_SEEDS.into_iter().filter(|(name, _)| std::env::var_os(name).is_none());
         job.command.envs(unset);
     } else if selection.filters.is_empty() {
+        job.command.envs(unset.map(|(name, _)| (name, DEFAULT_TIER_SEEDS)));
         // Otherwise a test in the wrong tier would pass on every machine that has the package.
         job.command.env(setup::DEFAULT_TIER_VARIABLE, "1");
     }

@@ -39,10 +39,11 @@ impl Plan {
             };
             let mark: fn(&mut Marks) = match mark {
                 "extended" => |marks| marks.is_extended = true,
+                "default" => |marks| marks.is_extended = false,
                 "simulation" => |marks| marks.is_simulation = true,
                 "serial" => |marks| marks.is_serial = true,
                 "alone" => |marks| marks.is_alone = true,
-                _ => bail!("{FILE}: unknown mark `{mark}`: extended, simulation, serial or alone"),
+                _ => bail!("{FILE}: unknown mark `{mark}`; the top of the file lists the marks"),
             };
             rules.push(Rule { mark, package: package.to_owned(), prefix: prefix.to_owned() });
         }
@@ -82,13 +83,15 @@ mod tests {
     fn marks_add_up_and_a_rule_without_a_test_is_an_error() {
         let executable = Executable { package: "a".to_owned(), ..Executable::default() };
         let test = |name: &str| Test { executable: &executable, name: name.to_owned() };
-        let plan = Plan::parse("# x\n\nextended a b::\nserial a b::c\nalone z b::\n").unwrap();
+        let text = "# x\n\nextended a b::\nserial a b::c\nalone z b::\ndefault a b::d\n";
+        let plan = Plan::parse(text).unwrap();
 
         let both = Marks { is_extended: true, is_serial: true, ..Marks::default() };
         assert_eq!(plan.marks(&test("b::c")), both);
+        assert_eq!(plan.marks(&test("b::d")), Marks::default());
         assert_eq!(plan.marks(&test("x::b::c")), Marks::default());
 
-        let error = plan.check_against(&[test("b::c")]).unwrap_err();
+        let error = plan.check_against(&[test("b::c"), test("b::d")]).unwrap_err();
         assert_eq!(error.to_string(), "xtask/test-plan.txt: no test matches z b::");
     }
 
