@@ -389,7 +389,7 @@ impl FileNode {
         let length = self.live.len();
         self.live.clone_from(&self.durable);
         self.pending.iter().for_each(|pending| pending.change.apply(&mut self.live));
-        self.live.resize(length, 0);
+        resize(&mut self.live, length);
     }
 }
 
@@ -407,7 +407,7 @@ impl FileChange {
         match self {
             Self::Write { position, data } => write_at(content, *position, data),
             Self::Cut { length } => {
-                content.resize(usize::try_from(*length).unwrap_or(usize::MAX), 0);
+                resize(content, usize::try_from(*length).unwrap_or(usize::MAX));
             }
         }
     }
@@ -417,9 +417,18 @@ fn write_at(content: &mut Vec<u8>, position: u64, data: &[u8]) {
     let start = usize::try_from(position).unwrap_or(usize::MAX);
     let end = start.saturating_add(data.len());
     if content.len() < end {
-        content.resize(end, 0);
+        resize(content, end);
     }
     content[start..end].copy_from_slice(data);
+}
+
+/// Cuts `content` to `length`, or extends it with zeros. In the dev profile `Vec::resize` writes one
+/// byte at a time, which took 78 % of the time of the log's crash enumeration.
+fn resize(content: &mut Vec<u8>, length: usize) {
+    match length.checked_sub(content.len()) {
+        Some(missing) => content.extend_from_slice(&vec![0; missing]),
+        None => content.truncate(length),
+    }
 }
 
 /// Selects the unsynced operations that survive a crash.
