@@ -40,10 +40,12 @@ fn positions_are_explained_and_never_clamped_silently() {
     assert_has(&ok(&dev, "config get topic:orders", ""), "604800000");
     ok(&dev, "produce orders", "a\nb\nc\n");
 
-    for to in ["4", "1777716000", "1777716000000", "s@1777716000000000", "2999-01-01"] {
+    for to in ["1777716000", "1777716000000", "s@1777716000000000"] {
         let refusal = refused(&dev, &format!("topic trim orders --to {to} --execute"));
         assert_has(&refusal, "hint: nothing was");
     }
+    assert_has(&warnings(&dev, "topic trim orders --to 4", ""), "offset 4 is outside");
+    assert_has(&warnings(&dev, "topic trim orders --to 2999-01-01", ""), "is in the future");
     assert_has(&warnings(&dev, "topic trim orders --to s@-1 --execute", ""), "is 1970-01-01");
     ok(&dev, "topic trim orders --to yesterday --execute", "");
     assert_eq!(ok(&dev, "consume orders -o 1h -e", ""), "a\nb\nc\n");
@@ -131,6 +133,11 @@ fn a_mask_hides_its_field_or_is_reported() {
     }
     let masked = ok(&dev, "consume public -o beginning -c 1 --read-committed", "");
     assert_eq!(masked, "{\"Card Number\":\"no. ****5678\"}\n");
+
+    let mistyped = "step.1=mask .Card Number keep 4";
+    let refusal = run(&dev, &["pipe", "create", file, "--replace", "-c", mistyped], b"");
+    assert!(!refusal.status.success());
+    assert_has(&text(&refusal.stderr), "step.1: invalid transform");
 
     // The name of a directory is not taken for a file.
     let created = Command::new(KELD)

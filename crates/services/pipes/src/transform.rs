@@ -180,12 +180,19 @@ impl Transform {
     /// A warning about a transform that is valid, but probably not what was meant.
     pub fn warning(&self) -> Option<String> {
         let Action::Mask(mask) = &self.action else { return None };
-        let word = mask.bare_word()?;
+        let pattern = mask.doubtful_pattern()?;
         Some(format!(
-            "`{}` masks only the text `{word}`; put a pattern in quotes, and write a field name \
-             with spaces as .\"Card Number\"",
+            "`{}` masks only the matches of `{pattern}`; put a pattern in single quotes, and write \
+             a field name with spaces as .\"Card Number\"",
             self.text
         ))
+    }
+
+    /// Why a new pipe must not have this transform, although a stored one can run with it.
+    pub fn mistake(&self) -> Option<String> {
+        let Action::Mask(mask) = &self.action else { return None };
+        let mistake = mask.mistake()?;
+        Some(format!("invalid transform `{}`: {mistake}; for example, write `{MASK}`", self.text))
     }
 
     /// Whether the transform sets the record's key.

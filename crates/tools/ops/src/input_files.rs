@@ -48,17 +48,22 @@ pub fn properties(path: Option<&str>) -> Result<Properties, Failure> {
     resolve(&properties, &SURROUNDINGS).map_err(|error| Failure::failed(format!("{path}: {error}")))
 }
 
-/// Reads a pipe's file like [`properties`], but keeps the backslashes of regular expressions, such
-/// as `\d` and `\.`, which Java's rules drop.
+/// Reads a pipe's file like [`properties`]. But the settings that hold regular expressions keep
+/// backslashes such as those of `\d` and `\.`, which Java's rules drop.
 pub fn pipe_settings(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let invalid =
         |error: &dyn std::fmt::Display| Failure::failed(format!("{}: {error}", path.display()));
     let bytes = bytes(&path.to_string_lossy())?;
-    // Only this checks the encoding of keys and values.
-    Properties::read(bytes.clone()).map_err(|error| invalid(&error))?;
+    let mut properties = Properties::read(bytes.clone()).map_err(|error| invalid(&error))?;
 
     let text = Text::decode(bytes).map_err(|error| invalid(&error))?.text;
-    let properties = Properties::parse(&escape_patterns(&text)).map_err(|error| invalid(&error))?;
+    let literal = Properties::parse(&escape_patterns(&text)).map_err(|error| invalid(&error))?;
+    for (name, value) in literal.iter() {
+        if name.starts_with("step.") || name == "source.events" {
+            properties.set(name, value);
+        }
+    }
+
     let resolved = resolve(&properties, &SURROUNDINGS).map_err(|error| invalid(&error))?;
     Ok(resolved.as_map().clone())
 }
@@ -113,8 +118,11 @@ mod tests {
     fn a_pipe_file_keeps_the_backslashes_of_patterns() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("pipe.properties");
-        std::fs::write(&path, concat!(r"a=\d\\d\.\\\w \", "\n", r"  \t\:\u00e9")).expect("written");
-        assert_eq!(pipe_settings(&path).expect("valid")["a"], concat!(r"\d\d\.\\w", " \t:é"));
+        let lines = [r"step.1=\d\\d\.\\\w \", r"  \t\:\u00e9", r"sink.password=a\$b"];
+        std::fs::write(&path, lines.join("\n")).expect("written");
+        let settings = pipe_settings(&path).expect("valid");
+        assert_eq!(settings["step.1"], concat!(r"\d\d\.\\w", " \t:é"));
+        assert_eq!(settings["sink.password"], "a$b");
     }
 
     #[test]

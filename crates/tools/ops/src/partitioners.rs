@@ -55,7 +55,7 @@ impl Partitioner {
         let known = HASHES.into_iter().find(|(known, _)| *known == base.unwrap_or(name));
         let (_, hash) = known.ok_or_else(|| {
             Failure::usage(format!(
-                "unknown partitioner `{name}`: expected murmur2 (Java), consistent (librdkafka) or \
+                "`{name}` is none of murmur2 (Java), consistent (librdkafka) and \
                  fnv1a (Sarama), each also with _random"
             ))
         })?;

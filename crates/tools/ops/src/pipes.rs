@@ -15,7 +15,7 @@ use std::time::Duration;
 use keld_client::Admin;
 pub use keld_connect::postgres_admin::{PipeSlot, PostgresPipe};
 pub use keld_pipes::TOPIC;
-use keld_pipes::{Change, HIDDEN};
+use keld_pipes::{Change, HIDDEN, Transform};
 use serde::Serialize;
 
 pub use self::config_store::{PipeRefusal, Pipes};
@@ -65,6 +65,12 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
         return Err(Failure::failed(format!("{key} contains the placeholder {HIDDEN}"))
             .with_hint("replace it with the real value"));
     }
+    for (key, text) in settings.iter().filter(|(key, _)| key.starts_with("step.")) {
+        if let Some(mistake) = Transform::parse(text).ok().and_then(|step| step.mistake()) {
+            return Err(Failure::failed(format!("{key}: {mistake}")));
+        }
+    }
+
     let pipes = Pipes::of(admin);
     let created = |state: &str| Created { done: format!("pipe {name} {state}"), hint: None };
     // The former settings' failure stays on record until the node has restarted the pipe.

@@ -2,6 +2,7 @@
 //! and reports how it was understood.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use keld_client::{Admin, OffsetSpec};
 use keld_types::{IsolationLevel, TopicPartition};
@@ -11,8 +12,8 @@ use crate::kafka_error_messages::kafka_message;
 use crate::start_positions::{Start, out_of_range, within};
 use crate::time_spec;
 
-/// The smallest number that may be a time in epoch seconds. Smaller ones were before 2001.
-const EPOCH_SECONDS_MIN: i64 = 1_000_000_000;
+/// Times from 2001 to 2096 in epoch seconds.
+const EPOCH_SECONDS: Range<i64> = 1_000_000_000..4_000_000_000;
 
 /// How far ahead a time may be and still count as now, because clocks differ.
 const CLOCK_SKEW_MAX_MS: i64 = 60_000;
@@ -27,8 +28,6 @@ pub(crate) struct ResolvedPosition {
     pub(crate) starts: Offsets,
     /// The time that the position stands for, and warnings about it.
     pub(crate) notes: Vec<String>,
-    /// Why the position is after the end of every partition, if it is.
-    pub(crate) beyond_end: Option<String>,
 }
 
 /// Resolves `text`. Fails if a partition is unavailable, so that none is silently left out.
@@ -47,20 +46,15 @@ pub(crate) async fn resolve(
     let starts = list_offsets(admin, partitions, OffsetSpec::Earliest).await?;
     let mut offsets = list_offsets(admin, partitions, OffsetSpec::Latest).await?;
     let mut notes = Vec::new();
-    let mut beyond_end = None;
     match position {
         Start::End => {}
         Start::Beginning => offsets.clone_from(&starts),
         Start::At(number) | Start::FromEnd(number) => {
             let highest = offsets.values().copied().max().unwrap_or(0);
-            if number > highest {
-                let reason = format!("offset {number} is after the highest end offset, {highest}");
-                if number >= EPOCH_SECONDS_MIN {
-                    return Err(Failure::failed(reason).with_hint(
-                        "nothing was changed; write a time in epoch milliseconds as s@MILLISECONDS",
-                    ));
-                }
-                beyond_end = Some(reason);
+            if number > highest && is_epoch_time(number) {
+                return Err(wrong_unit(format!(
+                    "offset {number} looks like a time, and the highest end offset is {highest}"
+                )));
             }
             if text.starts_with('+') {
                 notes.push(format!("warning: `{text}` is offset {number}, not a step forward"));
@@ -81,16 +75,30 @@ pub(crate) async fn resolve(
             let mut found = list_offsets(admin, partitions, OffsetSpec::Timestamp(ms)).await?;
             found.retain(|_, offset| *offset >= 0);
             if found.is_empty() && ms > now_ms.saturating_add(CLOCK_SKEW_MAX_MS) {
-                let reason = format!("`{text}` is in the future");
-                notes.push(format!("warning: {reason}; the end offsets are used instead"));
-                beyond_end = Some(reason);
+                if is_epoch_time(ms / 1_000_000) {
+                    return Err(wrong_unit(format!("`{text}` is thousands of years ahead")));
+                }
+                notes.push(format!("warning: `{text}` is in the future; the end is used instead"));
             } else {
                 notes.push(format!("`{text}` is {time}"));
             }
             offsets.extend(found);
         }
     }
-    Ok(ResolvedPosition { offsets, starts, notes, beyond_end })
+    Ok(ResolvedPosition { offsets, starts, notes })
+}
+
+/// Whether `number` looks like an epoch time in seconds, milliseconds, microseconds or nanoseconds.
+fn is_epoch_time(number: i64) -> bool {
+    let units = [1, 1_000, 1_000_000, 1_000_000_000];
+    units.into_iter().any(|per_second| EPOCH_SECONDS.contains(&(number / per_second)))
+}
+
+fn wrong_unit(reason: String) -> Failure {
+    Failure::failed(reason).with_hint(
+        "nothing was changed; write a time in epoch milliseconds as s@MILLISECONDS, and the end as \
+         latest",
+    )
 }
 
 async fn list_offsets(

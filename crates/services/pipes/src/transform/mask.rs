@@ -1,7 +1,7 @@
 //! The `mask` transform: `mask .FIELD [keep N] ['PATTERN']`.
 //!
-//! A pattern may be unquoted, so a mistyped argument would be a pattern that hides nothing. The
-//! parser refuses those that cannot have been meant as one.
+//! A pattern may be unquoted, so a mistyped argument would be a pattern that hides nothing. Stored
+//! pipes must keep running, so such a pattern is parsed, and reported separately.
 
 use keld_filter::{InvalidCondition, JsonPathError, PathPattern};
 use regex::{Captures, Regex};
@@ -29,12 +29,17 @@ pub(super) enum InvalidMask {
     Pattern(#[from] InvalidCondition),
     #[error("`keep` needs a number of characters")]
     Keep,
+}
+
+/// The reason why an unquoted pattern cannot have been meant as one.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Mistake<'a> {
     #[error("each field needs its own `mask`")]
     SecondField,
-    #[error("the pattern is empty, or its closing quote is missing")]
+    #[error("the pattern's closing quote is missing")]
     Quotes,
     #[error("`{0}` is neither `keep N` nor a quoted pattern")]
-    Unexpected(String),
+    Unexpected(&'a str),
 }
 
 impl Mask {
@@ -42,7 +47,7 @@ impl Mask {
     pub(super) fn parse(path: &str, arguments: &str) -> Result<Self, InvalidMask> {
         let path = PathPattern::parse(path)?;
         let (keep, rest) = match split_word(arguments) {
-            ("keep", after) => {
+            ("keep", after) if !after.is_empty() => {
                 let (number, rest) = split_word(after);
                 (number.parse().map_err(|_| InvalidMask::Keep)?, rest)
             }
@@ -50,22 +55,42 @@ impl Mask {
         };
 
         let quoted = unquote(rest);
-        let text = match quoted {
-            Some("") => return Err(InvalidMask::Quotes),
-            Some(text) => text,
-            None => check_unquoted(rest)?,
-        };
-        let pattern = (!text.is_empty()).then(|| Regex::new(text)).transpose();
+        let text = quoted.unwrap_or(rest);
+        let pattern = (!rest.is_empty()).then(|| Regex::new(text)).transpose();
         let pattern = pattern.map_err(|error| InvalidCondition::of_pattern(text, &error))?;
 
         let in_text = path.last_field().and_then(field_in_text);
         Ok(Self { path, keep, pattern, is_pattern_quoted: quoted.is_some(), in_text })
     }
 
-    /// The pattern, if it is unquoted plain text, which may be the rest of a field name.
-    pub(super) fn bare_word(&self) -> Option<&str> {
-        let text = self.pattern.as_ref()?.as_str();
-        (!self.is_pattern_quoted && is_plain(text)).then_some(text)
+    fn unquoted_pattern(&self) -> Option<&str> {
+        self.pattern.as_ref().filter(|_| !self.is_pattern_quoted).map(Regex::as_str)
+    }
+
+    /// The pattern, if it is probably meant as something else: plain text may be the rest of a
+    /// field name, and double quotes are a part of the pattern.
+    pub(super) fn doubtful_pattern(&self) -> Option<&str> {
+        self.unquoted_pattern().filter(|text| is_plain(text) || text.starts_with('"'))
+    }
+
+    pub(super) fn mistake(&self) -> Option<Mistake<'_>> {
+        let text = self.unquoted_pattern()?;
+        let is_keep = |word: &str| {
+            let name = word.trim_end_matches(|letter: char| !letter.is_alphabetic());
+            name.eq_ignore_ascii_case("keep")
+        };
+        let is_name = |letter: char| letter.is_alphanumeric() || "_.,\"".contains(letter);
+        let first = split_word(text).0;
+        if first.starts_with('.')
+            && first.contains(char::is_alphabetic)
+            && first.chars().all(is_name)
+        {
+            Some(Mistake::SecondField)
+        } else if text.starts_with('\'') {
+            Some(Mistake::Quotes)
+        } else {
+            text.split_whitespace().any(is_keep).then_some(Mistake::Unexpected(text))
+        }
     }
 
     pub(super) fn apply(&self, event: &mut Value) {
@@ -102,7 +127,7 @@ fn split_word(text: &str) -> (&str, &str) {
 }
 
 fn unquote(text: &str) -> Option<&str> {
-    ['\'', '"'].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
+    text.strip_prefix('\'')?.strip_suffix('\'')
 }
 
 /// Parses `'PATTERN' keep N` to N and the quoted pattern.
@@ -116,29 +141,6 @@ fn keep_after_pattern(text: &str) -> Option<(usize, &str)> {
 /// Whether `text` has no syntax of regular expressions.
 fn is_plain(text: &str) -> bool {
     !text.contains(|letter| r"\.+*?()[]{}|^$".contains(letter))
-}
-
-/// Returns `text` if it can have been meant as a pattern.
-fn check_unquoted(text: &str) -> Result<&str, InvalidMask> {
-    let is_name = |letter: char| letter.is_alphabetic() || "_\"'".contains(letter);
-    if text.strip_prefix('.').is_some_and(|name| name.starts_with(is_name)) {
-        return Err(InvalidMask::SecondField);
-    }
-    if text.starts_with('\'') {
-        return Err(InvalidMask::Quotes);
-    }
-
-    let is_keep = |word: &str| {
-        let name = word.trim_end_matches(|letter: char| !letter.is_alphabetic());
-        name.eq_ignore_ascii_case("keep")
-    };
-    // Such as `last 4`.
-    let last_word = text.split_whitespace().skip(1).last();
-    let is_option = is_plain(text) && last_word.is_some_and(|word| word.parse::<u32>().is_ok());
-    if is_option || text.split_whitespace().any(is_keep) {
-        return Err(InvalidMask::Unexpected(text.to_owned()));
-    }
-    Ok(text)
 }
 
 /// Finds the field `name` in malformed JSON, also in single quotes as Python prints it. The value

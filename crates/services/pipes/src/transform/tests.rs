@@ -128,12 +128,6 @@ fn an_invalid_transform_is_rejected_with_an_example() {
         ("mask", "for example, write `mask"),
         ("mask .a keep x", "for example, write `mask"),
         ("mask .a (", "invalid regular expression `(`"),
-        ("mask .a keep", "`keep` needs a number"),
-        ("mask .a keep4", "`keep4` is neither"),
-        ("mask .a last 4", "`last 4` is neither"),
-        ("mask .Card Number keep 4", "`Number keep 4` is neither"),
-        ("mask .a, .b", "each field needs its own"),
-        ("mask .a '[0-9]", "closing quote is missing"),
         ("mask .\"a b keep 4", "invalid path"),
         ("route", "for example, write `route NAME if"),
         ("convert", "for example, write `convert"),
@@ -153,7 +147,6 @@ fn quoted_names_and_array_items_can_be_masked_and_removed() {
     for (step, field, expected) in [
         (r#"mask ."a b" keep 2"#, "a b", json!("***34")),
         (r"mask .'a b' '\d+' keep 1", "a b", json!("x***4")),
-        (r#"mask ."a b" "\d""#, "a b", json!("x****")),
         (r#"mask ."a b" [0-9]+"#, "a b", json!("x****")),
         ("mask .c[].n", "c", json!([{ "n": "**" }, { "n": "**" }])),
         ("remove .c[].n", "c", json!([{}, {}])),
@@ -167,8 +160,29 @@ fn quoted_names_and_array_items_can_be_masked_and_removed() {
         assert_eq!(item.json().expect("JSON")[field], expected, "{step}");
         assert_eq!(transform.warning(), None, "{step}");
     }
-    let warning = Transform::parse("mask .Card Number").expect("valid").warning();
-    assert!(warning.is_some_and(|it| it.contains("masks only the text `Number`")));
+}
+
+#[test]
+fn a_mistyped_mask_is_reported_but_still_parses_for_stored_pipes() {
+    for (text, reason) in [
+        ("mask .a keep", "`keep` is neither"),
+        ("mask .a keep4", "`keep4` is neither"),
+        ("mask .Card Number keep 4", "`Number keep 4` is neither"),
+        ("mask .a, .b", "each field needs its own"),
+        ("mask .a '[0-9]", "closing quote is missing"),
+    ] {
+        let mistake = Transform::parse(text).expect(text).mistake();
+        assert!(mistake.is_some_and(|it| it.contains(reason)), "{text}");
+    }
+    for (text, is_doubtful) in [
+        ("mask .Card Number", true),
+        ("mask .a last 4", true),
+        (r#"mask .a "\d+""#, true),
+        (r"mask .a .pin=\d+", false),
+    ] {
+        let step = Transform::parse(text).expect(text);
+        assert_eq!((step.mistake(), step.warning().is_some()), (None, is_doubtful), "{text}");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod newest_records;
 mod share;
 mod start_offset;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use keld_client::{
 };
 use keld_config::Properties;
 use keld_env::Env;
-use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level, new_consumer};
@@ -324,11 +324,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
             start_offset::keep_in_range(terminal, &admin, &mut consumer, offset).await?;
         }
     }
-    let mut schemas = Schemas::new(&client, verb.value_format())
+    let schemas = Schemas::new(&client, verb.value_format())
         .or_else(|| Schemas::new(&client, verb.key_format.unwrap_or_default()));
-    if let (Some(schemas), Some(search)) = (&mut schemas, &search) {
-        schemas.set_zero_values(search.reads_value_fields() || search.reads_key_fields());
-    }
     let mut stop = Stop::on_signals(env)?;
     let scan = ScanTotals {
         is_reported: search.is_some(),
@@ -419,6 +416,15 @@ struct ScanTotals {
     all: u64,
 }
 
+/// The positions of the polled records that a search found. `None` without a search.
+struct Matches(Option<BTreeSet<(TopicPartition, Offset)>>);
+
+impl Matches {
+    fn contains(&self, record: &ConsumerRecord) -> bool {
+        self.0.as_ref().is_none_or(|all| all.contains(&(record.partition.clone(), record.offset)))
+    }
+}
+
 struct Reading<'a> {
     receiving: ConsumerOutput<'a>,
     format: &'a Format,
@@ -440,14 +446,14 @@ impl Reading<'_> {
             if is_over || self.is_at_end().await? {
                 return Ok(());
             }
-            let records = self.poll().await?;
-            let Self { receiving, format, verb, ends, search, .. } = self;
+            let (records, matches) = self.poll().await?;
+            let Self { receiving, format, verb, ends, .. } = self;
             let print = |record: &ConsumerRecord| {
                 // In a group, print records past the end too: only printed records may be
                 // committed.
                 let end = ends.get(&record.partition).filter(|_| verb.group.is_none());
-                let is_shown = end.is_none_or(|end| record.offset.get() < *end)
-                    && search.as_ref().is_none_or(|search| search.finds(record));
+                let is_shown =
+                    end.is_none_or(|end| record.offset.get() < *end) && matches.contains(record);
                 is_shown.then(|| verb.print(format, record))
             };
             receiving.write(&records, limit, print).await?;
@@ -455,19 +461,35 @@ impl Reading<'_> {
         }
     }
 
-    /// Polls records and decodes their keys and values.
-    async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, Failure> {
+    /// Polls records, searches them, and decodes the keys and values of the matches.
+    async fn poll(&mut self) -> Result<(Vec<ConsumerRecord>, Matches), Failure> {
         let mut records = self.receiving.consumer.poll(Duration::from_millis(500)).await?;
         self.scan.records += records.len() as u64;
         let parts = records.iter().flat_map(|record| record.key.iter().chain(&record.value));
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
-        if let Some(schemas) = &mut self.schemas {
-            for record in &mut records {
-                let key_format = self.verb.key_format.unwrap_or_default();
-                schemas.show(record, [key_format, self.verb.value_format()]).await?;
+
+        let formats = [self.verb.key_format.unwrap_or_default(), self.verb.value_format()];
+        let mut found = BTreeSet::new();
+        for record in &mut records {
+            if let Some(search) = &self.search {
+                // A condition sees Protobuf's zero values, but they are not printed.
+                let mut tested = record.clone();
+                if let Some(schemas) = &mut self.schemas {
+                    let reads_fields = search.reads_value_fields() || search.reads_key_fields();
+                    schemas.set_zero_values(reads_fields);
+                    schemas.show(&mut tested, formats).await?;
+                    schemas.set_zero_values(false);
+                }
+                if !search.finds(&tested) {
+                    continue;
+                }
+                found.insert((record.partition.clone(), record.offset));
+            }
+            if let Some(schemas) = &mut self.schemas {
+                schemas.show(record, formats).await?;
             }
         }
-        Ok(records)
+        Ok((records, Matches(self.search.is_some().then_some(found))))
     }
 
     async fn is_at_end(&mut self) -> Result<bool, Failure> {

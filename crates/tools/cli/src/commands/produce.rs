@@ -158,7 +158,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Ou
             None => return Ok(()),
         },
     };
-    let partitioner = verb.connect.given("partitioner").map(Partitioner::parse).transpose()?;
+    let partitioner = verb.connect.given("partitioner").map(Partitioner::parse).transpose();
+    let partitioner = partitioner.unwrap_or_else(|failure| {
+        terminal.error(format!("warning: -X partitioner has no effect: {}", failure.message()));
+        None
+    });
     let admin = Admin::new(client.clone());
     let mut destination = Destination::new(admin, topic.clone(), partitioner, config.create_topics);
     let subject = format!("{topic}-value");

@@ -21,7 +21,7 @@ pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) ->
             is_kept
         });
 
-        if let Some(warning) = step.warning() {
+        if let Some(warning) = step.mistake().or_else(|| step.warning()) {
             warnings.push(format!("warning: {warning}"));
         } else if step.is_protective() && !is_changed && !items.is_empty() {
             warnings.push(format!(
@@ -38,6 +38,9 @@ pub fn transform_warnings(pipe: &Pipe, latest: &LookupTables, items: &[Item]) ->
 pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<String> {
     // `create` reports invalid settings.
     let Ok(pipe) = Pipe::parse(&new.name, &new.settings, KINDS) else { return Vec::new() };
+    if pipe.steps.iter().any(|step| step.mistake().is_some()) {
+        return Vec::new();
+    }
     let can_be_tried =
         pipe.steps.iter().any(Transform::is_protective) && pipe.lookup_topics().next().is_none();
     let items = match &pipe.way {

@@ -67,13 +67,7 @@ impl TrimPlan {
             .with_hint("`keld topic describe` lists the partitions"));
         }
 
-        let ResolvedPosition { offsets, starts, notes, beyond_end } =
-            resolve(admin, &partitions, to).await?;
-        if let Some(reason) = beyond_end {
-            return Err(Failure::failed(format!("cannot trim topic {topic}: {reason}"))
-                .with_hint("nothing was deleted; `--to latest` deletes every record"));
-        }
-
+        let ResolvedPosition { offsets, starts, notes } = resolve(admin, &partitions, to).await?;
         let mut plan = Self { offsets: BTreeMap::new(), partitions: Vec::new(), notes };
         for (partition, to) in offsets {
             let first = starts.get(&partition).copied().unwrap_or(to);

@@ -81,10 +81,10 @@ impl Reading<'_> {
         }
         let mut reading = names;
         while !reading.is_empty() {
-            for record in self.poll().await? {
+            let (records, matches) = self.poll().await?;
+            for record in records {
                 let Some((_, to)) = stretches.get(&record.partition) else { continue };
-                let is_match = record.offset.get() < *to
-                    && self.search.as_ref().is_none_or(|search| search.finds(&record));
+                let is_match = record.offset.get() < *to && matches.contains(&record);
                 if is_match && let Some(left) = open.get_mut(&record.partition) {
                     left.found += 1;
                     kept.push(detached(record));
