@@ -19,7 +19,7 @@ const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 /// The option that names the JWT claim holding the user's groups.
 const GROUPS_CLAIM: &str = "keld.oauthbearer.groups.claim.name";
 /// The option that reads a string claim as one group, and rejects unknown groups.
-pub(crate) const STRICT_GROUPS: &str = "keld.oauthbearer.groups.strict";
+pub(crate) const STRICT_CLAIMS: &str = "keld.oauthbearer.claims.strict";
 
 /// The option that lists the enabled TLS versions.
 pub(crate) const TLS_VERSIONS: &str = "ssl.enabled.protocols";
@@ -182,9 +182,9 @@ pub struct TokenOptions {
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the token claim that holds the user's groups.
     pub groups_claim: String,
-    /// `keld.oauthbearer.groups.strict`: whether a string is one group, and unknown groups are an
-    /// error.
-    pub has_strict_groups: bool,
+    /// `keld.oauthbearer.claims.strict`: whether a string is one group, and unknown groups or an
+    /// unverified email address are an error.
+    pub has_strict_claims: bool,
     /// `sasl.oauthbearer.clock.skew.seconds`: the clock difference that is tolerated when a token's
     /// validity period is checked.
     pub clock_skew_seconds: i32,
@@ -308,7 +308,7 @@ impl ListenerSecurityOptions {
         // Kafka's documentation puts the mechanism before the token options. That form wins.
         let token_options = own.iter().filter_map(|(name, value)| {
             let name = name.strip_prefix("oauthbearer.")?;
-            let is_own = [ALLOWED_URLS, GROUPS_CLAIM, STRICT_GROUPS].contains(&name);
+            let is_own = [ALLOWED_URLS, GROUPS_CLAIM, STRICT_CLAIMS].contains(&name);
             (is_own || name.starts_with("sasl.oauthbearer.")).then_some((name, &**value))
         });
         let both = both.chain(kerberos::prefixed_options(&own));
@@ -399,7 +399,7 @@ impl ListenerSecurityOptions {
                 any_audience: parsed.boolean("sasl.oauthbearer.allow.unverified.audience"),
                 user_claim: parsed.text("sasl.oauthbearer.sub.claim.name").to_owned(),
                 groups_claim: parsed.text(GROUPS_CLAIM).to_owned(),
-                has_strict_groups: parsed.boolean(STRICT_GROUPS),
+                has_strict_claims: parsed.boolean(STRICT_CLAIMS),
                 clock_skew_seconds: parsed.int("sasl.oauthbearer.clock.skew.seconds"),
             },
         })
@@ -455,7 +455,7 @@ pub fn is_store_option(name: &str) -> bool {
 pub(crate) fn is_protection(name: &str) -> bool {
     name.starts_with("ssl.")
         || name.starts_with("sasl.")
-        || ["connections.max.reauth.ms", ALLOWED_URLS, GROUPS_CLAIM, STRICT_GROUPS].contains(&name)
+        || ["connections.max.reauth.ms", ALLOWED_URLS, GROUPS_CLAIM, STRICT_CLAIMS].contains(&name)
 }
 
 #[cfg(test)]

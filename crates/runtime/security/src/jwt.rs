@@ -29,9 +29,9 @@ pub struct JwtValidationConfig {
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the claim that holds the user's groups.
     pub groups_claim: String,
-    /// `keld.oauthbearer.groups.strict`: whether a string claim is one group instead of a
-    /// space-separated list, and a token that does not show its groups is rejected.
-    pub has_strict_groups: bool,
+    /// `keld.oauthbearer.claims.strict`: whether a string claim is one group instead of a
+    /// space-separated list, and a token with unknown groups or an unverified email is rejected.
+    pub has_strict_claims: bool,
     /// `sasl.oauthbearer.clock.skew.seconds` converted to milliseconds: the clock difference that
     /// is tolerated when a JWT's validity period is checked.
     pub clock_skew_ms: i64,
@@ -214,9 +214,9 @@ impl JsonWebKeySet {
                 |info: &&Value| claim(&claims, name).is_none() && claim(info, name).is_some();
             user_info.filter(is_only_there).unwrap_or(&claims)
         };
-        let user = user(source_of(&rules.user_claim), &rules.user_claim)?;
+        let user = user(source_of(&rules.user_claim), &rules.user_claim, rules.has_strict_claims)?;
         let name = &rules.groups_claim;
-        let groups = groups(source_of(name), name, rules.has_strict_groups)?;
+        let groups = groups(source_of(name), name, rules.has_strict_claims)?;
         Ok(TokenOwner { user, groups, until_ms })
     }
 
@@ -311,14 +311,14 @@ fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(inner).filter(|value| !value.is_null())
 }
 
-fn user(claims: &Value, name: &str) -> Result<String, InvalidToken> {
+fn user(claims: &Value, name: &str, is_strict: bool) -> Result<String, InvalidToken> {
     let user = claims.get(name).and_then(Value::as_str).map(str::trim);
     let user = user.filter(|user| !user.is_empty());
     let user = user.ok_or_else(|| InvalidToken::NoUser(name.to_owned()))?;
 
     // Some providers send the flag as a string. Those that manage all addresses omit it.
     let is_unverified = |flag: &Value| *flag == false || *flag == "false";
-    if name == "email" && claims.get("email_verified").is_some_and(is_unverified) {
+    if is_strict && name == "email" && claims.get("email_verified").is_some_and(is_unverified) {
         return Err(InvalidToken::UnverifiedEmail);
     }
     Ok(user.to_owned())

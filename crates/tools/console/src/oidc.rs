@@ -201,7 +201,7 @@ impl OidcClient {
         }
 
         match self.provider.user_info(metadata, issued).await {
-            Err(error) if has_user && !config.has_strict_groups => {
+            Err(error) if has_user && !config.has_strict_claims => {
                 tracing::warn!(%error, "the user's groups are unknown, so group ACLs do not apply");
                 Ok(None)
             }

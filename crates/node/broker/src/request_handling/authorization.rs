@@ -19,6 +19,7 @@ pub(crate) mod links;
 mod offsets;
 mod quorum;
 pub(crate) mod records;
+pub(crate) mod schema_query;
 mod share_groups;
 mod streams;
 pub(crate) mod topic_options;

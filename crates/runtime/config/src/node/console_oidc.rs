@@ -32,9 +32,9 @@ pub struct OidcConfig {
     pub user_claim: String,
     /// `keld.oauthbearer.groups.claim.name`: the claim that lists the user's groups.
     pub groups_claim: String,
-    /// `keld.oauthbearer.groups.strict`: whether a string is one group, and unknown groups are an
-    /// error.
-    pub has_strict_groups: bool,
+    /// `keld.oauthbearer.claims.strict`: whether a string is one group, and unknown groups or an
+    /// unverified email address are an error.
+    pub has_strict_claims: bool,
     /// `sasl.oauthbearer.clock.skew.seconds`, converted to milliseconds: the clock difference that
     /// is tolerated when a token's validity period is checked.
     pub clock_skew_ms: i64,
@@ -88,7 +88,7 @@ impl OidcConfig {
                 .unwrap_or_else(|| parsed.text("sasl.oauthbearer.sub.claim.name"))
                 .to_owned(),
             groups_claim: parsed.text("keld.oauthbearer.groups.claim.name").to_owned(),
-            has_strict_groups: parsed.boolean(crate::tls_sasl::STRICT_GROUPS),
+            has_strict_claims: parsed.boolean(crate::tls_sasl::STRICT_CLAIMS),
             clock_skew_ms: i64::from(parsed.int("sasl.oauthbearer.clock.skew.seconds")) * 1000,
             truststore: text("keld.console.oidc.truststore.location").map(PathBuf::from),
             has_provider_logout: parsed.boolean("keld.console.oidc.provider.logout.enable"),

@@ -69,6 +69,11 @@ impl Acl {
         keld_types::base64::encode(digest.as_ref().get(..9).unwrap_or_default())
     }
 
+    /// Whether this ACL's host matches a client at `address`.
+    pub fn matches_host(&self, address: std::net::IpAddr) -> bool {
+        super::host::HostRange::parse(&self.host).is_some_and(|hosts| hosts.has(address.into()))
+    }
+
     /// The role that this ACL grants, if it is a role binding.
     pub fn role(&self) -> Option<&str> {
         let Self { resource_type, pattern, operation, permission, .. } = self;

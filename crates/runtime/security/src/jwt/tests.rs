@@ -50,7 +50,7 @@ fn rules() -> JwtValidationConfig {
         audiences: vec!["kafka".to_owned(), "other".to_owned()],
         user_claim: "sub".to_owned(),
         groups_claim: "groups".to_owned(),
-        has_strict_groups: true,
+        has_strict_claims: true,
         clock_skew_ms: 30_000,
     }
 }
@@ -113,11 +113,12 @@ fn with_strict_groups_a_string_is_one_group_and_unknown_groups_are_an_error() {
 fn an_unverified_email_address_is_not_a_user_name() {
     let with = |flag: Value| json!({ "sub": "17", "email": "a@example", "email_verified": flag });
     for flag in [json!(false), json!("false")] {
-        assert_eq!(user(&with(flag.clone()), "email"), Err(InvalidToken::UnverifiedEmail));
-        assert_eq!(user(&with(flag), "sub").as_deref(), Ok("17"));
+        assert_eq!(user(&with(flag.clone()), "email", true), Err(InvalidToken::UnverifiedEmail));
+        assert_eq!(user(&with(flag.clone()), "email", false).as_deref(), Ok("a@example"));
+        assert_eq!(user(&with(flag), "sub", true).as_deref(), Ok("17"));
     }
     for flag in [json!(true), Value::Null] {
-        assert_eq!(user(&with(flag), "email").as_deref(), Ok("a@example"));
+        assert_eq!(user(&with(flag), "email", true).as_deref(), Ok("a@example"));
     }
 }
 

@@ -104,11 +104,13 @@ impl Instance {
     }
 
     /// Polls for the next records to return to the HTTP client. If the future is dropped, fetched
-    /// records stay buffered for the next poll.
+    /// records stay buffered for the next poll. `is_elsewhere` means that the caller has another
+    /// address than the one that created the instance.
     pub(super) async fn poll(
         &mut self,
         limits: PollLimits,
         identity: &Identity,
+        is_elsewhere: bool,
         schemas: &SchemaCache,
     ) -> Result<Vec<Record>> {
         let topics: BTreeSet<&str> =
@@ -121,10 +123,10 @@ impl Instance {
             self.buffered.extend(self.consumer.poll(limits.timeout).await?);
         }
         let buffered = self.buffered.make_contiguous();
-        // The brokers checked the address that created the instance, which may not be the caller's.
+        // The brokers checked the address that created the instance.
         let topics: BTreeSet<&str> =
             buffered.iter().map(|it| it.partition.topic.as_str()).collect();
-        for topic in topics {
+        for topic in topics.into_iter().filter(|_| is_elsewhere) {
             identity.require(on_topic(AclOperation::Read, topic))?;
         }
         let page = fetch::page(buffered, self.format, limits.bytes_max, schemas).await?;

@@ -382,7 +382,10 @@ pub(crate) async fn poll(request: &Request, consumers: &Consumers) -> Result<Res
         return Err(RestError::new(StatusCode::NOT_ACCEPTABLE, 40601, message));
     }
     let limits = PollLimits::parse(request, instance.default_timeout)?;
-    ok(instance.poll(limits, &request.identity, &request.schemas).await?)
+    let key = instance_key(request, request.param("instance"));
+    let creator_host = consumers.lock().get(&key).map(|entry| entry.creator.host());
+    let is_elsewhere = creator_host != Some(request.identity.host());
+    ok(instance.poll(limits, &request.identity, is_elsewhere, &request.schemas).await?)
 }
 
 pub(crate) async fn commit(request: &Request, consumers: &Consumers) -> Result<Response> {

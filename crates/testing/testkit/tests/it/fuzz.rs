@@ -238,7 +238,7 @@ fn keys_and_certificates() {
         audiences: Vec::new(),
         user_claim: "sub".to_owned(),
         groups_claim: "groups".to_owned(),
-        has_strict_groups: true,
+        has_strict_claims: true,
         clock_skew_ms: 0,
     };
     let now_ms = keld_testkit::now_ms();

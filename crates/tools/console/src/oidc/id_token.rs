@@ -47,7 +47,7 @@ pub(super) fn validate(
         audiences: vec![config.client_id.clone()],
         user_claim: config.user_claim.clone(),
         groups_claim: config.groups_claim.clone(),
-        has_strict_groups: config.has_strict_groups,
+        has_strict_claims: config.has_strict_claims,
         clock_skew_ms: config.clock_skew_ms,
     };
     let owner = keys.check_with_user_info(token, user_info, &rules, now_ms);
@@ -114,7 +114,7 @@ mod tests {
             scopes: Vec::new(),
             user_claim: "email".to_owned(),
             groups_claim: "groups".to_owned(),
-            has_strict_groups: true,
+            has_strict_claims: true,
             clock_skew_ms: 0,
             truststore: None,
             has_provider_logout: true,

@@ -158,15 +158,16 @@ fn broad_permissions(config: &NodeConfig) -> Vec<Finding> {
 
     let listeners = config.protection.listeners.values().filter_map(|it| it.sasl.as_ref());
     let mut with_tokens = listeners.filter(|it| it.mechanisms.iter().any(|it| it == "OAUTHBEARER"));
-    if with_tokens.any(|sasl| !sasl.tokens.has_strict_groups)
-        || config.console_oidc.as_ref().is_some_and(|oidc| !oidc.has_strict_groups)
+    if with_tokens.any(|sasl| !sasl.tokens.has_strict_claims)
+        || config.console_oidc.as_ref().is_some_and(|oidc| !oidc.has_strict_claims)
     {
         findings.push(Finding {
             level: Level::Note,
-            open: "what ACLs grant to a group such as Admins".to_owned(),
-            to: "users whose token has the string \"Printer Admins\" as its groups".to_owned(),
+            open: "what ACLs grant to a group or an email address".to_owned(),
+            to: "users whose token has a group name that contains it, or an unverified address"
+                .to_owned(),
             may: "use it".to_owned(),
-            remedy: "keld.oauthbearer.groups.strict=true".to_owned(),
+            remedy: "keld.oauthbearer.claims.strict=true".to_owned(),
         });
     }
     findings
@@ -333,7 +334,7 @@ mod tests {
         };
         assert_eq!(levels(""), [Level::Note; 2]);
         assert_eq!(
-            levels("keld.acl.protection.enable=true\nkeld.oauthbearer.groups.strict=true"),
+            levels("keld.acl.protection.enable=true\nkeld.oauthbearer.claims.strict=true"),
             []
         );
     }

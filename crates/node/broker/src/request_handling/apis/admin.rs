@@ -22,7 +22,7 @@ pub(crate) mod list_config_resources;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod local_config_validation;
 mod mutation_quota;
-pub(crate) mod schema_query;
+mod schema_query;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;

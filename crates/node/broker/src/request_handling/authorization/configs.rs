@@ -1,7 +1,7 @@
 //! Authorization of config APIs. The required permission depends on the resource type.
 
+use super::schema_query::SchemaQuery;
 use super::{Authorize, Decision, Permissions, amend, error_text, links, remove_denied, repeated};
-use crate::request_handling::apis::admin::schema_query::SchemaQuery;
 use crate::security::authorizer::RequiredAcl;
 use keld_diagnostics::DiagnosticsQuery;
 use keld_metadata::ConfigResourceType;

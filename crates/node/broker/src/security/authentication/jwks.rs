@@ -80,7 +80,7 @@ impl JwksValidator {
             audiences: options.audiences.clone(),
             user_claim: options.user_claim.clone(),
             groups_claim: options.groups_claim.clone(),
-            has_strict_groups: options.has_strict_groups,
+            has_strict_claims: options.has_strict_claims,
             clock_skew_ms: i64::from(options.clock_skew_seconds) * 1000,
         };
         if let Some(file) = file_of(url) {

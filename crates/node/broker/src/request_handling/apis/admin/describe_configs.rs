@@ -1,10 +1,11 @@
 //! DescribeConfigs: every option of a topic, broker, group or client-metrics subscription.
 
 use super::AdminApi;
-use super::schema_query::SchemaQuery;
+use super::schema_query;
 use crate::common::error_codes::INVALID_REQUEST;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
+use crate::request_handling::authorization::schema_query::SchemaQuery;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
@@ -24,9 +25,13 @@ use keld_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The number of entries that a response may have, besides the first description of each topic. The
-/// size of the cluster bounds those, but a request can repeat a resource or invent group names.
+/// The number of entries that a response may have, besides the first description of each topic or
+/// group. A request can repeat a resource any number of times.
 const EXTRA_ENTRIES_MAX: usize = 32_768;
+
+/// The number of distinct groups that are described without counting as extra. Unlike a topic, a
+/// group need not exist to have configs.
+const GROUPS_MAX: usize = 10_000;
 
 /// The error code and message for one config resource of a DescribeConfigs request.
 type ResourceError = (ErrorCode, String);
@@ -41,7 +46,7 @@ pub(crate) fn handle(
         let context = context.clone();
         return Reply::later(async move {
             let key = query.key.clone();
-            let values = query.run(&api, &context).await;
+            let values = schema_query::run(query, &api, &context).await;
             respond(&request, entries(&key, values.into_iter()))
         });
     }
@@ -78,10 +83,16 @@ pub(crate) fn handle(
     let request_error =
         unexpected.map(|_| (ErrorCode::INVALID_REQUEST, INVALID_REQUEST.to_owned()));
     let mut topics = BTreeSet::new();
+    let mut groups = BTreeSet::new();
     let mut extra_entries = 0;
     let results = request.resources.iter().map(|resource| {
-        let is_extra = resource.resource_type != ConfigResourceType::Topic.id()
-            || !topics.insert(resource.resource_name.as_str());
+        let is_extra = match ConfigResourceType::from_id(resource.resource_type) {
+            ConfigResourceType::Topic => !topics.insert(resource.resource_name.as_str()),
+            ConfigResourceType::Group => {
+                groups.len() >= GROUPS_MAX || !groups.insert(resource.resource_name.as_str())
+            }
+            _ => true,
+        };
         let described = match &request_error {
             Some(refusal) => Err(refusal.clone()),
             None if is_extra && extra_entries >= EXTRA_ENTRIES_MAX => {

@@ -26,6 +26,26 @@ fn permissions_and_audit_events_follow_the_user() {
     pipes_and_schemas_are_audited(&node);
 }
 
+#[test]
+fn by_default_an_acl_for_the_address_of_the_node_admits_the_clients_of_its_proxy() {
+    let node = HttpNode::start(&[]);
+    node.run(&["topic", "create", "orders", "-p", "1"]);
+    node.run(&["produce", "orders", "--file", &node.secured.file("record", "1\n")]);
+    let login = node.login("anna").expect("a login");
+    let reads = |from: &str| {
+        let path = "/topics/orders/partitions/0/records?offset=0";
+        rest(&node, from, &login, path, None).contains("\"offset\"")
+    };
+
+    // `localhost` may resolve to either loopback address.
+    for host in ["127.0.0.1", "::1"] {
+        node.run(&["acl", "add", "anna", "read", "-t", "orders", "--host", host]);
+    }
+    assert!(reads(ALLOWED) && reads(DENIED));
+    node.run(&["acl", "add", "anna", "read", "-t", "orders", "--deny", "--host", DENIED]);
+    assert!(reads(ALLOWED) && !reads(DENIED));
+}
+
 /// Runs a `keld` command as a SASL/PLAIN user.
 fn run_as(node: &HttpNode, user: &str, words: &[&str]) -> (bool, String) {
     let settings = format!(
