@@ -51,6 +51,17 @@ class SourceTypes(unittest.TestCase):
         self.assertEqual(rows(query), [(100, "1970-01-01T00:00:02.000002Z", "1970-01-03", "***")])
         self.assertIn("column card of topic shop.orders is read as text", warnings(query))
 
+        self.assertEqual(rows("set source_types = off; select max(placed) from latest(shop.orders)"), [(2_000_002,)])
+
+        # A numeric without a scale is never rounded.
+        column = {"name": "amount", "type": {"id": 1700, "modifier": -1}, "key": False}
+        send("__keld_pipe_positions", {"columns": [column], "since_ms": 0}, "shop/*/table/tokens")
+        create("tokens")
+        for amount, expected in [("1.50", 1.5), ("0.000000000012345678", "0.000000000012345678")]:
+            send("tokens", event({"amount": amount}), "1")
+            flush()
+            self.assertEqual(rows("select amount from latest(tokens)"), [(expected,)])
+
         # A declaration still decides.
         output("create table raw_orders (placed bigint) with (topic = 'shop.orders')")
         self.assertEqual(rows("select max(placed) from latest(raw_orders)"), [(2_000_002,)])

@@ -37,6 +37,9 @@ pub struct Settings {
     pub skip_bad_records: bool,
     /// `pushdown = off`: scans read and decode everything.
     pub disable_pushdown: bool,
+    /// `source_types = off`: the fields of change events and of Connect's envelope have the types of
+    /// their JSON.
+    pub disable_source_types: bool,
     /// The longest run time of a statement. `SET statement_timeout` cannot exceed it.
     pub timeout_max: Option<Duration>,
     timeout: Option<Duration>,
@@ -60,7 +63,9 @@ impl Settings {
             ("bad_records", _) => return Err(expected("'fail' or 'skip'")),
             ("pushdown", None | Some("on" | "true")) => self.disable_pushdown = false,
             ("pushdown", Some("off" | "false")) => self.disable_pushdown = true,
-            ("pushdown", _) => return Err(expected("on or off")),
+            ("source_types", None | Some("on" | "true")) => self.disable_source_types = false,
+            ("source_types", Some("off" | "false")) => self.disable_source_types = true,
+            ("pushdown" | "source_types", _) => return Err(expected("on or off")),
             ("statement_timeout", None | Some("0")) => self.timeout = None,
             ("statement_timeout", Some(text)) => {
                 let millis = text.parse().ok().or_else(|| crate::windows::interval_ms(text).ok());
@@ -92,6 +97,7 @@ impl Settings {
         Ok(match name {
             "bad_records" => if self.skip_bad_records { "skip" } else { "fail" }.to_owned(),
             "pushdown" => if self.disable_pushdown { "off" } else { "on" }.to_owned(),
+            "source_types" => if self.disable_source_types { "off" } else { "on" }.to_owned(),
             "statement_timeout" => self.timeout().unwrap_or_default().as_millis().to_string(),
             _ if INFORMATIONAL.contains(&name) => {
                 self.informational.get(name).cloned().unwrap_or_default()
@@ -107,7 +113,7 @@ impl Settings {
 fn unknown(name: &str) -> crate::SqlError {
     ErrorKind::Invalid
         .error(format!("unknown setting {name}"))
-        .with_hint("the settings are bad_records, pushdown and statement_timeout")
+        .with_hint("the settings are bad_records, pushdown, source_types and statement_timeout")
 }
 
 #[cfg(test)]

@@ -62,6 +62,8 @@ pub enum FieldEncoding {
     Decimal(i8),
     /// A decimal as an object with `scale` and `value`.
     VariableDecimal,
+    /// A decimal as text, with any number of digits after the point.
+    DecimalText,
 }
 
 impl FieldEncoding {
@@ -69,7 +71,7 @@ impl FieldEncoding {
     pub(crate) fn fits(self, column_type: &ColumnType) -> bool {
         match self {
             Self::Millis | Self::Micros | Self::Nanos => *column_type == ColumnType::Timestamp,
-            Self::Decimal(_) | Self::VariableDecimal => {
+            Self::Decimal(_) | Self::VariableDecimal | Self::DecimalText => {
                 matches!(column_type, ColumnType::Decimal(..) | ColumnType::Double)
             }
         }

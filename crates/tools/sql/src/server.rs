@@ -1,8 +1,8 @@
 //! `keld sql --serve`: runs the views, and accepts PostgreSQL clients.
 
 use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use keld_cli::SqlArgs;
@@ -60,9 +60,8 @@ pub(crate) async fn run(
         id = cluster_id(&client) => id?,
         () = &mut shutdown => return Ok(()),
     };
-    let root = options.state_dir.clone().unwrap_or_else(|| std::env::temp_dir().join("keld-sql"));
-    let state_directory =
-        root.join(cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_"));
+    let name = cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
+    let state_directory = options.state_dir.clone().unwrap_or_else(default_root).join(name);
     make_private(&state_directory).map_err(|error| {
         Failure::failed(format!("cannot use {}: {error}", state_directory.display()))
             .with_hint("choose a directory that belongs to this user with --state-dir")
@@ -74,6 +73,18 @@ pub(crate) async fn run(
     };
     Runner::new(engine, client, settings).run(shutdown).await;
     Ok(())
+}
+
+/// `keld-sql` in the temporary directory, with the user's ID appended if another user has that name.
+fn default_root() -> PathBuf {
+    let shared = std::env::temp_dir().join("keld-sql");
+    let user = tempfile::tempfile().and_then(|file| file.metadata()).map(|own| own.uid());
+    match (user, std::fs::metadata(&shared)) {
+        (Ok(user), Ok(existing)) if existing.uid() != user => {
+            shared.with_file_name(format!("keld-sql-{user}"))
+        }
+        _ => shared,
+    }
 }
 
 /// Creates a directory that only this user can read, because the state of views holds records.

@@ -45,6 +45,10 @@ pub(super) async fn apply(
     table: &mut TableSpec,
     sample: &[Record],
 ) -> Result<()> {
+    if context.settings().disable_source_types {
+        return Ok(());
+    }
+
     let types = match table.has_connect_envelope {
         true => of_connect_schemas(table, sample),
         false if table.is_debezium && is_from_pipe(sample) => of_pipe(context, table).await?,
@@ -163,7 +167,9 @@ impl PostgresType {
                 return Some((ColumnType::Timestamp, Some(FieldEncoding::Micros)));
             }
             1114 | 1184 => ColumnType::Timestamp,
-            1700 if self.modifier < 4 => UNSCALED_DECIMAL,
+            1700 if self.modifier < 4 => {
+                return Some((UNSCALED_DECIMAL, Some(FieldEncoding::DecimalText)));
+            }
             // The modifier of a `numeric` is 4 more than its precision and its 11 bits of scale.
             1700 => {
                 let bits = self.modifier - 4;

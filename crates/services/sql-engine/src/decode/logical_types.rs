@@ -47,16 +47,31 @@ impl FieldConverter {
 
         envelope::replace_fields(row, |name, json| {
             let stored = *table.encodings.get(name)?;
-            convert(self.types.get(name).map_or(Some(stored), |(_, own)| *own)?, json)
+            let encoding = self.types.get(name).map_or(Some(stored), |(_, own)| *own)?;
+            let converted = convert(encoding, json);
+            refuse_rounding(table, name, converted.as_deref().unwrap_or(json)).or(converted)
         })
     }
+}
+
+/// Returns a value that the column `name` rejects, if it would round the decimal `json`. Only a
+/// declaration asks for rounding.
+fn refuse_rounding(table: &TableSpec, name: &str, json: &[u8]) -> Option<Vec<u8>> {
+    let column = table.columns.iter().find(|column| column.name == name)?;
+    let ColumnType::Decimal(_, scale) = column.column_type else { return None };
+    let text = std::str::from_utf8(json).ok()?.trim_matches('"');
+    let (_, fraction) = text.split_once('.')?;
+
+    let is_rounded = fraction.trim_end_matches('0').len() > usize::from(scale.unsigned_abs());
+    (is_rounded && !table.is_declared)
+        .then(|| Value::from(format!("{text} (too many digits)")).to_string().into_bytes())
 }
 
 fn convert(encoding: FieldEncoding, json: &[u8]) -> Option<Vec<u8>> {
     let value: Value = serde_json::from_slice(json).ok()?;
     let unscaled = |base64: &Value| keld_types::base64::decode(base64.as_str()?);
     let converted = match encoding {
-        FieldEncoding::Millis => return None,
+        FieldEncoding::Millis | FieldEncoding::DecimalText => return None,
         FieldEncoding::Micros => time("timestamp-micros", value.as_i64()?),
         FieldEncoding::Nanos => time("timestamp-nanos", value.as_i64()?),
         FieldEncoding::Decimal(scale) => decimal(&unscaled(&value)?, scale),
