@@ -109,6 +109,11 @@ pub(crate) trait Sink: Send {
         Decoding::default()
     }
 
+    /// Whether the sink replaces its rows with a repeated snapshot, and so must see its end.
+    fn follows_snapshots(&self) -> bool {
+        false
+    }
+
     /// Compares the destination with what the sink has written. Called about once per second.
     fn review(&mut self) -> BoxFuture<'_, Result<Review, String>> {
         Box::pin(std::future::ready(Ok(Review::default())))

@@ -6,13 +6,15 @@ use keld_client::{AbsentFields, SchemaFault, Schemas};
 use keld_pipes::logical_types::LogicalField;
 use keld_pipes::{Item, Payload};
 use keld_schemas::Schema;
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value};
 
 /// What the reader of a decoded record needs beyond the fields that are on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Decoding {
     /// How Protobuf fields are shown that are not on the wire.
     pub(crate) absent: AbsentFields,
-    /// Whether [`Item::logical_fields`] is filled.
+    /// Whether [`Item::logical_fields`] and [`Item::absent_fields`] are filled.
     pub(crate) has_logical_fields: bool,
 }
 
@@ -45,7 +47,21 @@ pub(crate) async fn decode(
 
     let Payload::Bytes(value) = &item.value else { return Ok(Ok(None)) };
     let header = item.header(Schemas::VALUE_HEADER.as_bytes());
-    Ok(decode_part(schemas, value, header, decoding).await?.map(|decoded| {
+    let decoded = decode_part(schemas, value, header, decoding).await?;
+    if decoding.has_logical_fields
+        && let Ok(Some((complete, schema))) = &decoded
+        && matches!(**schema, Schema::Protobuf(_))
+        && let Ok(Some((sent, _))) =
+            decode_part(schemas, value, header, Decoding::default()).await?
+    {
+        let fields =
+            |text: &str| serde_json::from_str::<Map<String, Value>>(text).unwrap_or_default();
+        let sent = fields(&sent);
+        let names = fields(complete).into_iter().map(|(name, _)| name);
+        item.absent_fields = names.filter(|name| !sent.contains_key(name)).collect();
+    }
+
+    Ok(decoded.map(|decoded| {
         let decoded = decoded?;
         add_logical_fields(item, &decoded, decoding);
         item.value = Payload::Bytes(decoded.0.into());
@@ -82,6 +98,10 @@ async fn decode_part(
             Ok(Err("the schema is a JSON Schema, but the value is not UTF-8".to_owned()))
         }
         Ok(decoded) => Ok(Ok(Some(decoded))),
+        // JSON is readable without its schema, which another registry may have.
+        Err(SchemaFault::Value(_)) if serde_json::from_slice::<IgnoredAny>(bytes).is_ok() => {
+            Ok(Ok(None))
+        }
         Err(SchemaFault::Value(reason)) => Ok(Err(reason)),
         Err(SchemaFault::Client(error)) => Err(error.to_string()),
     }

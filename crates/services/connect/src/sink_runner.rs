@@ -13,7 +13,7 @@ use keld_client::{
     ProducerRecord, RebalanceEvent, Schemas, SharedLog,
 };
 use keld_env::Monotonic;
-use keld_pipes::change_event::SNAPSHOT_CONTINUES;
+use keld_pipes::change_event::{SnapshotMark, snapshot_end};
 use keld_pipes::{Counts, Item, RestartBackoff, Transform};
 use keld_schemas::Schema;
 use keld_transport::timer;
@@ -328,10 +328,6 @@ impl SinkRunner<'_> {
         {
             item.value = original.value;
         }
-        // A transform may drop the snapshot's last record, so the sink must not wait for it.
-        if !steps.is_empty() {
-            item.headers.retain(|(name, _)| name != SNAPSHOT_CONTINUES);
-        }
         Ok(Ok((is_kept, schema)))
     }
 
@@ -340,7 +336,15 @@ impl SinkRunner<'_> {
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
         let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
-            match self.transform(&mut item).await? {
+            let transformed = self.transform(&mut item).await?;
+            if !matches!(transformed, Ok((true, _)))
+                && self.sink.follows_snapshots()
+                && let Some(end) = snapshot_end(&item)
+            {
+                batch.items.push(end);
+                batch.schemas.push(None);
+            }
+            match transformed {
                 Ok((true, schema)) => {
                     batch.items.push(item);
                     batch.schemas.push(schema);
@@ -380,11 +384,12 @@ impl SinkRunner<'_> {
         } else if self.deferred.remove(&batch.partition).is_some() && self.deferred.is_empty() {
             self.job.report.warn("");
         }
-        let mut written = batch.items.len() as u64;
+        let rows = batch.items.iter().filter(|item| !SnapshotMark::of(&item.headers).is_empty);
+        let mut written = rows.count() as u64;
         for (index, reason) in refused {
             if let Some(item) = batch.items.get(index).cloned() {
                 dead_letters.push(DeadLetter { item, stage: "sink".to_owned(), reason });
-                written -= 1;
+                written = written.saturating_sub(1);
             }
         }
         let (filtered, errors) = (filtered.len() as u64, dead_letters.len() as u64);

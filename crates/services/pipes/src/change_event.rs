@@ -6,6 +6,8 @@
 use bytes::Bytes;
 use serde_json::Value;
 
+use crate::pipe_record::Item;
+
 /// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub const UNCHANGED: &str = "__debezium_unavailable_value";
 
@@ -118,6 +120,20 @@ pub fn is_unchanged(value: &Value) -> bool {
     }
 }
 
+/// If `dropped` ends or follows a repeated snapshot, returns a record without a row that tells a sink
+/// so in its place.
+pub fn snapshot_end(dropped: &Item) -> Option<Item> {
+    let mark = SnapshotMark::of(&dropped.headers);
+    (mark.id > 0 && mark.is_complete).then(|| Item {
+        offset: dropped.offset,
+        headers: vec![
+            (SNAPSHOT.into(), Some(mark.id.to_string().into())),
+            (SNAPSHOT_EMPTY.into(), Some("true".into())),
+        ],
+        ..Item::new(serde_json::json!({ "op": "t", "after": null }), dropped.timestamp_ms)
+    })
+}
+
 /// The place of a record among the snapshots of its table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SnapshotMark {
@@ -125,7 +141,7 @@ pub struct SnapshotMark {
     pub id: i64,
     /// Whether the source had written all rows of that snapshot with this record.
     pub is_complete: bool,
-    /// Whether the record only says that the snapshot has no rows.
+    /// Whether the record has no row, and only ends the snapshot.
     pub is_empty: bool,
 }
 

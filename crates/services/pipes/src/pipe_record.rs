@@ -39,6 +39,8 @@ pub struct Item {
     pub parse_error: Option<String>,
     /// The fields of an Avro key and value with their logical types, if the sink needs them.
     pub logical_fields: Vec<LogicalField>,
+    /// The top-level fields of a Protobuf value that were not on the wire, if the sink needs them.
+    pub absent_fields: Vec<String>,
 }
 
 /// The character between the whole and the fractional part of the numbers in CSV cells.

@@ -237,7 +237,8 @@ impl TargetTable {
     ) -> Result<Vec<&TargetColumn>, UpsertError> {
         let mut unchanged = Vec::new();
         for (name, value) in fields {
-            if value.is_null() && self.column(&name).is_none() {
+            let is_unset = value.is_null() || item.absent_fields.contains(&name);
+            if is_unset && self.column(&name).is_none() {
                 continue;
             }
             let column = self.column(&name).ok_or_else(|| {

@@ -321,6 +321,10 @@ impl Sink for TableSink {
         })
     }
 
+    fn follows_snapshots(&self) -> bool {
+        self.settings.rules.mode == Mode::Upsert
+    }
+
     fn decoding(&self) -> Decoding {
         Decoding::WITH_DEFAULTS
     }

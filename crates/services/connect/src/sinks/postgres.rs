@@ -78,7 +78,19 @@ const KIND: Kind = Kind {
             name: "truncate",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether to delete the rows that a repeated snapshot lacks, and all rows on a TRUNCATE event, which needs a topic with one partition",
+            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition",
+        },
+        Setting {
+            name: "snapshot.delete",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether to delete the rows that a repeated snapshot of the source table lacks, or only to report them",
+        },
+        Setting {
+            name: "exact",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether the pipe stops at a value of a postgres source that its column would round, or only warns of the column",
         },
         Setting {
             name: "foreign.key.wait.ms",
@@ -113,6 +125,9 @@ struct PostgresSink {
     /// Whether the table `keld_stale_rows` is known to exist.
     has_stale_rows: bool,
     applies_truncate: bool,
+    /// The setting `sink.snapshot.delete`.
+    applies_snapshots: bool,
+    is_exact: bool,
     foreign_key_wait: Duration,
     /// For each partition with a record postponed by a foreign key violation: the record's offset,
     /// and when it was first postponed.
@@ -146,6 +161,8 @@ fn open(ctx: SinkContext) -> SinkFuture {
         has_moved_rows: false,
         has_stale_rows: false,
         applies_truncate: ctx.options.is("truncate"),
+        applies_snapshots: ctx.options.is("snapshot.delete"),
+        is_exact: ctx.options.is("exact"),
         foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
         waiting: BTreeMap::new(),
         targets: BTreeMap::new(),
@@ -198,7 +215,7 @@ impl PostgresSink {
     }
 
     fn deletes_stale_rows(&self, topic: &TopicName) -> bool {
-        self.applies_truncate && !self.shares_table(topic)
+        self.applies_snapshots && !self.shares_table(topic)
     }
 
     async fn create_stale_rows(&mut self, connection: &mut PgConnection) -> Result<(), String> {
@@ -431,6 +448,10 @@ impl Sink for PostgresSink {
         self.written.retain(|partition, _| !partitions.contains(partition));
     }
 
+    fn follows_snapshots(&self) -> bool {
+        true
+    }
+
     fn decoding(&self) -> Decoding {
         Decoding { absent: AbsentFields::DefaultsAndNulls, has_logical_fields: true }
     }
@@ -457,7 +478,12 @@ impl Sink for PostgresSink {
                 return Ok(Review::default());
             }
             if self.env.clock.monotonic() < self.review_at {
-                return Ok(Review { difference: self.difference.clone(), ..Review::default() });
+                let difference = self.difference.clone();
+                return Ok(Review {
+                    difference,
+                    warning: self.narrow_columns(),
+                    rewinds: Vec::new(),
+                });
             }
 
             let mut connection = self.connected().await?;

@@ -80,9 +80,9 @@ const KIND: Kind = Kind {
         },
         Setting {
             name: "snapshot.migrations",
-            default: Some("true"),
-            form: SettingType::Word(&["true", "false"]),
-            about: "whether a table is read again after a migration that changes its rows without change events; if false, the pipe's status only names the table",
+            default: Some("auto"),
+            form: SettingType::Word(&["auto", "true", "false"]),
+            about: "whether a table is read again after a migration that changes its rows without change events, or only named in the status; auto is true unless the pipe first ran before version 0.4.0",
         },
     ],
 };

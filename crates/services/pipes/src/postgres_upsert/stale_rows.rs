@@ -7,7 +7,7 @@
 //! | marked | due |
 //! |---|---|
 //! | a deleted row of a table that other copies refer to | at once |
-//! | every row, when the source table is read again | when that snapshot is complete |
+//! | every row, when the source table is read again | when that snapshot is complete, and no row refers to it |
 //!
 //! The source sends its own event for each row that a delete cascades to. A cascade in the copy
 //! could also remove rows that those topics have written since.
@@ -30,6 +30,17 @@ pub struct Referrer {
     pub table: String,
     /// The SQL condition under which its row `c` refers to the target's row `t`.
     pub condition: String,
+}
+
+/// The SQL conditions, each with a leading `AND`, that no other row refers to the row `t`.
+fn unreferenced(foreign_keys: &[Referrer]) -> String {
+    let condition = |Referrer { table, condition }: &Referrer| {
+        format!(
+            " AND NOT EXISTS (SELECT FROM {table} AS c WHERE {condition} \
+             AND (c.tableoid, c.ctid) <> (t.tableoid, t.ctid))"
+        )
+    };
+    foreign_keys.iter().map(condition).collect()
 }
 
 impl TargetTable {
@@ -88,12 +99,16 @@ impl TargetTable {
         self.mark("", false)
     }
 
-    /// The SQL that makes the marks of a repeated snapshot due, and sweeps.
-    pub fn end_snapshot(&self) -> String {
-        let owner = literal(&self.owner);
+    /// The SQL that makes the marks of a repeated snapshot due, and sweeps. It spares the rows that
+    /// any of `foreign_keys` refers to: a lagging partition may still write them, and could not undo
+    /// a cascade.
+    pub fn end_snapshot(&self, foreign_keys: &[Referrer]) -> String {
+        let (table, owner) = (quoted(&self.name), literal(&self.owner));
+        let (marks, is_marked) = self.marked();
         format!(
-            "UPDATE keld_stale_rows SET is_due = true, since = now() \
-             WHERE owner = {owner} AND NOT is_due; {}",
+            "UPDATE keld_stale_rows SET is_due = true, since = now() WHERE owner = {owner} \
+             AND id IN (SELECT s.id FROM {table} AS t, {marks} WHERE NOT s.is_due AND {is_marked}{}); {}",
+            unreferenced(foreign_keys),
             self.sweep()
         )
     }
@@ -125,13 +140,7 @@ impl TargetTable {
     pub fn sweep(&self) -> String {
         let (table, owner) = (quoted(&self.name), literal(&self.owner));
         let (marks, is_marked) = self.marked();
-        let is_unreferenced = |Referrer { table, condition }: &Referrer| {
-            format!(
-                " AND NOT EXISTS (SELECT FROM {table} AS c WHERE {condition} \
-                 AND (c.tableoid, c.ctid) <> (t.tableoid, t.ctid))"
-            )
-        };
-        let is_unreferenced: String = self.referrers.iter().map(is_unreferenced).collect();
+        let is_unreferenced = unreferenced(&self.referrers);
 
         // In a table that refers to itself, each pass frees the parents of the rows that it deletes.
         let block = format!(

@@ -148,7 +148,7 @@ impl LockedCopy {
         }
         Err(format!(
             "the source of table {name} was read again, and without a primary key its rows would \
-             be doubled: empty the table, or set sink.truncate=true"
+             be doubled: empty the table, or set sink.snapshot.delete=true"
         ))
     }
 
@@ -171,21 +171,29 @@ async fn referrers(
     copies: &[u32],
 ) -> Result<Vec<Referrer>, String> {
     let copies: Vec<String> = copies.iter().map(u32::to_string).collect();
+    let is_copy = format!("k.conrelid = ANY ('{{{}}}'::oid[])", copies.join(","));
+    let condition = format!(
+        "({is_copy} OR k.confdeltype IN ('a', 'r')) AND has_table_privilege(k.conrelid, 'SELECT') \
+         AND EXISTS (SELECT FROM pg_constraint k WHERE k.contype = 'f' AND k.confrelid = {oid} \
+             AND {is_copy} AND has_table_privilege(k.conrelid, 'SELECT'))"
+    );
+    foreign_keys(connection, oid, &condition).await
+}
+
+/// The foreign keys `k` that refer to the table `oid` and meet the SQL `condition`.
+pub(super) async fn foreign_keys(
+    connection: &mut PgConnection,
+    oid: u32,
+    condition: &str,
+) -> Result<Vec<Referrer>, String> {
     let query = format!(
-        "SELECT k.conrelid = ANY ('{{{copies}}}'::oid[]), k.conrelid::regclass, (\
+        "SELECT k.conrelid::regclass, (\
              SELECT string_agg(format('c.%I = t.%I', c.attname, t.attname), ' AND ') \
              FROM unnest(k.conkey, k.confkey) u (child, parent) \
              JOIN pg_attribute c ON c.attrelid = k.conrelid AND c.attnum = u.child \
              JOIN pg_attribute t ON t.attrelid = k.confrelid AND t.attnum = u.parent) \
-         FROM pg_constraint k WHERE k.contype = 'f' AND k.confrelid = {oid} \
-         AND (k.conrelid = ANY ('{{{copies}}}'::oid[]) OR k.confdeltype IN ('a', 'r')) \
-         AND has_table_privilege(k.conrelid, 'SELECT')",
-        copies = copies.join(",")
+         FROM pg_constraint k WHERE k.contype = 'f' AND k.confrelid = {oid} AND {condition}"
     );
-
-    let mut keys = connection.texts(&query).await?;
-    if keys.iter().all(|[is_copy, _, _]| is_copy != "t") {
-        keys.clear();
-    }
-    Ok(keys.into_iter().map(|[_, table, condition]| Referrer { table, condition }).collect())
+    let keys = connection.texts::<2>(&query).await?;
+    Ok(keys.into_iter().map(|[table, condition]| Referrer { table, condition }).collect())
 }

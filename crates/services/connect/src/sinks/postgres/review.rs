@@ -7,7 +7,7 @@ use keld_pipes::postgres::literal;
 use keld_types::{Offset, TopicName};
 
 use super::PostgresSink;
-use super::copy_state::{CopyState, LockedCopy};
+use super::copy_state::{CopyState, LockedCopy, foreign_keys};
 use crate::connector_traits::Review;
 use crate::postgres::PgConnection;
 
@@ -43,7 +43,7 @@ impl PostgresSink {
         let difference = Some(differences.join("; ")).filter(|text| !text.is_empty());
 
         // This comes last, because an error would lose the rewinds.
-        let mut review = Review { difference, ..Review::default() };
+        let mut review = Review { difference, warning: self.narrow_columns(), rewinds: Vec::new() };
         for (partition, written) in &mut self.written {
             let id = self.topics.get(&partition.topic).map(|(id, _)| id);
             let index = partition.partition.to_string();
@@ -81,10 +81,11 @@ impl PostgresSink {
         let copy = LockedCopy::lock(connection, (&self.pipe, topic.as_str()), oid, &[]).await?;
         let is_complete = copy.as_ref().is_some_and(|copy| copy.state.is_complete);
         target.referrers = copy.map(|copy| copy.referrers).unwrap_or_default();
-        let ends_snapshot = is_complete && self.deletes_stale_rows(topic);
-        connection
-            .rows(&if ends_snapshot { target.end_snapshot() } else { target.sweep() })
-            .await?;
+        let sweep = match is_complete && self.deletes_stale_rows(topic) {
+            true => target.end_snapshot(&foreign_keys(connection, oid, "true").await?),
+            false => target.sweep(),
+        };
+        connection.rows(&sweep).await?;
 
         let query = target.stale_rows_query(self.foreign_key_wait.as_millis());
         let found = connection.texts::<3>(&query).await?.pop().unwrap_or_default();
@@ -102,7 +103,8 @@ impl PostgresSink {
         let is_settled =
             self.snapshot_rows_at.get(topic).is_none_or(|at| now >= *at + SNAPSHOT_GRACE);
         Ok(if is_complete && has_unconfirmed && is_settled {
-            let setting = if self.shares_table(topic) { "" } else { "set sink.truncate=true, " };
+            let can_enable = !self.applies_snapshots && !self.shares_table(topic);
+            let setting = if can_enable { "set sink.snapshot.delete=true, " } else { "" };
             Some(format!(
                 "table {name} has rows that the newest snapshot of {topic} lacks, with their keys \
                  in keld_stale_rows: {setting}delete the rows, or keep them with DELETE FROM {marks}"

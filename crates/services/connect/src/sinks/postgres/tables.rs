@@ -82,10 +82,10 @@ pub(super) async fn version(
 
 /// Compares `columns` with those of the `source` table. A time column gets the source's precision,
 /// which decides whether the records hold milliseconds or microseconds.
-pub(super) fn adopt_source_types(columns: &mut [TargetColumn], source: &[Column]) {
+pub(super) fn adopt_source_types(columns: &mut [TargetColumn], source: &[Column], is_exact: bool) {
     for column in columns {
         let Some(captured) = source.iter().find(|it| it.name == column.name) else { continue };
-        column.checked_type = Some(column.of).filter(|of| *of != captured.of);
+        column.checked_type = Some(column.of).filter(|of| is_exact && *of != captured.of);
         if column.of.is_temporal() && captured.of.is_temporal() {
             column.of = captured.of;
         }

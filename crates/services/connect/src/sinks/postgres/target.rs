@@ -2,7 +2,7 @@
 
 use keld_pipes::Item;
 use keld_pipes::change_event::SnapshotMark;
-use keld_pipes::postgres_upsert::TargetTable;
+use keld_pipes::postgres_upsert::{TargetColumn, TargetTable};
 use keld_types::TopicName;
 
 use super::{PostgresSink, copy_state, tables};
@@ -15,9 +15,23 @@ pub(super) struct CachedTarget {
     version: (u32, String),
     /// The newest repeated snapshot at that time. One follows each change of the source's types.
     snapshot: i64,
+    /// The columns whose type is narrower than in the source table, as `TABLE.COLUMN`.
+    narrow: Vec<String>,
 }
 
 impl PostgresSink {
+    /// A warning for the pipe's status if a column cannot hold every value of its source.
+    pub(super) fn narrow_columns(&self) -> Option<String> {
+        let names = self.targets.values().flat_map(|cached| &cached.narrow);
+        let names: Vec<&str> = names.map(String::as_str).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "values may be rounded or rejected, because the source has wider types: widen {}",
+                names.join(", ")
+            )
+        })
+    }
+
     /// Returns the OID and the description of the table that receives a topic's records. Returns
     /// `None` if the sink is to create the table, and `items` have no row from which to choose its
     /// columns.
@@ -60,7 +74,12 @@ impl PostgresSink {
         // In this order, a concurrent `ALTER TABLE` makes the next batch describe the table again.
         let version = tables::version(connection, &name).await?.unwrap_or_default();
         let mut columns = tables::columns(connection, &name).await?;
-        tables::adopt_source_types(&mut columns, &source);
+        let is_narrow = |column: &&TargetColumn| {
+            source.iter().any(|it| it.name == column.name && it.of.is_wider_than(column.of))
+        };
+        let narrow: Vec<String> =
+            columns.iter().filter(is_narrow).map(|it| format!("{name}.{}", it.name)).collect();
+        tables::adopt_source_types(&mut columns, &source, self.is_exact);
 
         // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
         let is_ordered = self.topics.get(topic).is_some_and(|(_, partitions)| *partitions == 1);
@@ -76,8 +95,10 @@ impl PostgresSink {
             snapshot: 0,
         };
         let oid = version.0;
-        self.targets
-            .insert(topic.clone(), CachedTarget { target: target.clone(), version, snapshot });
+        self.targets.insert(
+            topic.clone(),
+            CachedTarget { target: target.clone(), version, snapshot, narrow },
+        );
         Ok(Some((oid, target)))
     }
 

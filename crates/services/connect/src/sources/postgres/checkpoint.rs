@@ -60,6 +60,7 @@ pub(super) struct SourceRecord {
     split: u64,
     pending: BTreeSet<u32>,
     migrated: BTreeSet<u32>,
+    rereads: bool,
 }
 
 /// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and
@@ -109,6 +110,8 @@ pub(super) struct Checkpoint<'a> {
     pub(super) pending: BTreeSet<u32>,
     /// Those of the `pending` tables that need the snapshot only because of a migration.
     pub(super) migrated: BTreeSet<u32>,
+    /// The meaning of `source.snapshot.migrations=auto`: false if an earlier release ran the pipe.
+    pub(super) rereads_by_default: bool,
     /// The shape of each table at the last check for migrations, by its quoted name.
     pub(super) shapes: BTreeMap<String, TableShape>,
     /// How many times tables have been added to `pending`, the set that needs a snapshot. A
@@ -154,6 +157,7 @@ impl<'a> Checkpoint<'a> {
             split_lsn: source.split,
             pending: source.pending,
             migrated: source.migrated,
+            rereads_by_default: source.rereads || stored.is_empty(),
             shapes: stored.iter().filter_map(shape).collect(),
             snapshot_requests: 0,
             snapshot_error: String::new(),
@@ -208,8 +212,7 @@ impl<'a> Checkpoint<'a> {
     pub(super) fn begin_repeated_snapshot(&mut self, topic: &str) {
         if let Some(mut table) = self.tables.remove(topic) {
             table.snapshot = self.ctx.place.env.clock.wall_ms().max(table.snapshot + 1);
-            // A transform may drop the last row, so a sink must not wait for it.
-            table.is_snapshot_open = self.ctx.pipe.steps.is_empty();
+            table.is_snapshot_open = true;
             self.store_table(topic, table);
         }
     }
@@ -280,6 +283,7 @@ impl<'a> Checkpoint<'a> {
             split: self.split_lsn,
             pending: self.pending.clone(),
             migrated: self.migrated.clone(),
+            rereads: self.rereads_by_default,
         });
         let mut entries = std::mem::take(&mut self.unsaved_tables);
         entries.extend([self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))]);

@@ -40,8 +40,12 @@ impl Session<'_> {
 
         // Without a position, the first snapshot of all tables is still to come.
         migrations.retain(|_| checkpoint.position.is_some());
+        let rereads = match checkpoint.ctx.options.text("snapshot.migrations") {
+            "auto" => checkpoint.rereads_by_default,
+            setting => setting == "true",
+        };
         for (name, oid, migration) in migrations {
-            if checkpoint.ctx.options.is("snapshot.migrations") {
+            if rereads {
                 tracing::info!(
                     pipe = checkpoint.ctx.pipe.name,
                     "reading {name} again: {migration}"
@@ -49,8 +53,8 @@ impl Session<'_> {
                 checkpoint.request_migration_snapshot(oid);
             } else {
                 self.publications.note(format!(
-                    "copies of {name} may differ from it, because {migration} and \
-                     source.snapshot.migrations=false"
+                    "copies of {name} may differ from it, because {migration}: with \
+                     source.snapshot.migrations=true, the pipe reads such a table again"
                 ));
             }
         }

@@ -149,9 +149,9 @@ fn copies_follow_migrations() {
     let test = Fixture::start(&schema, &rows, &["converted", "replaced", "emptied"]);
 
     let copied = [&tables[..], &["times"]].concat();
-    test.copy("copy", &copied, &["sink.truncate=true", "sink.auto.create=true"]);
+    test.copy("copy", &copied, &["sink.snapshot.delete=true", "sink.auto.create=true"]);
     for table in ["rekeyed", "kept", "narrow"] {
-        test.copy(table, &[table], &[]);
+        test.copy(table, &[table], &["sink.exact=true"]);
     }
     let lake = [&tables[..], &["rekeyed"]].concat();
     test.lake(&lake);

@@ -53,7 +53,11 @@ fn random_tables_are_copied_exactly_through_kills() {
     create(
         &node,
         "copy",
-        &[&sink[..], &[&from, "sink.truncate=true", "sink.auto.create=true"]].concat(),
+        &[
+            &sink[..],
+            &[&from, "sink.truncate=true", "sink.snapshot.delete=true", "sink.auto.create=true"],
+        ]
+        .concat(),
     );
     let location = format!("sink.location={}", root.path().display());
     let lake = ["sink=table", "sink.mode=upsert", "sink.interval.ms=200", &from, &location];

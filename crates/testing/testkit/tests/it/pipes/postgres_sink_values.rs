@@ -64,7 +64,7 @@ fn logical_types_zero_values_and_schema_headers_reach_the_table() {
     await_rows("created", &format!("1|{time}|{time}|125.94|\\x00ff\n"));
 
     let proto = r#"syntax = "proto3";
-        message Product { int32 id = 1; int32 stock = 2; optional string note = 3; }"#;
+        message Product { int32 id = 1; int32 stock = 2; optional string note = 3; int32 unused = 4; }"#;
     let (id, guid) = register(&node, "products-value", "PROTOBUF", proto);
     let named = |header: String, value: &str| json!({ "value_hex": value, "headers": [{ "key": "__value_schema_id", "value_hex": header }] });
     produce(&node, "products", &[json!({ "value_hex": format!("00{id}00080110051a0161") })]);
