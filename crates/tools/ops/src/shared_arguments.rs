@@ -79,6 +79,14 @@ pub fn admin(env: &Env, config: ClientConfig) -> Admin {
     Admin::new(Client::lazy(env.clone(), config))
 }
 
+/// Creates an admin client for a cluster other than the one that `env` was made for. In the
+/// console, the network of `env` sends the caller's credentials and address on every connection,
+/// and the other cluster must not get them.
+pub(crate) fn other_cluster_admin(env: &Env, config: ClientConfig) -> Admin {
+    let network = std::sync::Arc::new(keld_env::os::OsNetwork);
+    admin(&Env { network, ..env.clone() }, config)
+}
+
 /// Joins items with a separator.
 pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>, between: &str) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(between)

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::read_link_state::{self, all_brokers};
 use crate::command_error::Failure;
 use crate::jaas_config::{self, KERBEROS_PROPERTIES};
-use crate::shared_arguments::{admin, java_client_config};
+use crate::shared_arguments::{java_client_config, other_cluster_admin};
 
 /// How long creating a cluster link waits for its first mirror topics to appear.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -201,7 +201,7 @@ async fn inspect_source(
     // Use only the credentials that the brokers will have.
     client.protection = config.protection.clone();
     client.api_timeout = SOURCE_TIMEOUT;
-    let source = admin(env, client);
+    let source = other_cluster_admin(env, client);
     let metadata = source.client().refresh_all().await.map_err(|error| {
         Failure::failed(format!("cannot reach the source: {error}"))
             .with_hint("if only the brokers can reach it, add --unseen")

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::read_link_state;
 use crate::command_error::Failure;
-use crate::shared_arguments::{admin, java_client_config};
+use crate::shared_arguments::{java_client_config, other_cluster_admin};
 use crate::text_formatting::plural;
 
 /// The maximum number of partitions compared concurrently.
@@ -82,7 +82,10 @@ pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification,
     let settings = &verify.source_properties;
     let servers = verify.from.as_deref().or(settings.get("bootstrap.servers"));
     let servers = servers.or(options.get("bootstrap.servers").map(String::as_str));
-    let source = admin(env, java_client_config(servers.unwrap_or_default(), settings, "keld")?);
+    let source = other_cluster_admin(
+        env,
+        java_client_config(servers.unwrap_or_default(), settings, "keld")?,
+    );
     let mirrors = read_link_state::mirrors(own).await?;
     let named: BTreeSet<TopicName> = verify.topics.iter().cloned().collect();
     let is_selected = |(name, link): &(&TopicName, &String)| {
