@@ -321,7 +321,7 @@ fn a_missing_or_damaged_object_is_reported_and_its_records_are_not_skipped() {
 
 #[test]
 fn a_missing_object_is_found_without_a_consumer() {
-    let tiered = Tiered::filled(&[]);
+    let tiered = Tiered::filled(&[("remote.log.manager.task.interval.ms", "10000")]);
     let mut objects = tiered.bucket.objects().into_iter();
     let (key, bytes) = objects.find(|(key, _)| key.ends_with(".indexes")).unwrap();
     tiered.bucket.remove(&key);
