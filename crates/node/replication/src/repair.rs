@@ -8,11 +8,14 @@ use keld_types::Offset;
 
 impl Partition {
     /// Whether the log has damage that makes it reject appends. A scrub's findings do not count.
+    /// Never waits: a partition that is locked counts as undamaged until the caller's next look.
     pub fn is_damaged(&self) -> bool {
-        self.peek(|state| state.log.as_ref().is_some_and(|log| !log.damaged().is_empty()))
+        let is_damaged = |log: &PartitionLog| !log.damaged().is_empty();
+        self.try_peek(|state| state.log.as_ref().is_some_and(is_damaged)).unwrap_or(false)
     }
 
-    /// The first offset of each corrupt range that [`patch`](Self::patch) can repair now.
+    /// The first offset of each corrupt range that [`patch`](Self::patch) can repair now. Never
+    /// waits: a partition that is locked has none.
     pub fn patchable_offsets(&self) -> Vec<Offset> {
         let offsets = self.try_peek(|state| {
             let log = state.log.as_ref().filter(|log| !log.is_failed());

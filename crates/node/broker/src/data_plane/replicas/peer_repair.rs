@@ -44,13 +44,18 @@ pub(crate) async fn run(assignments: Arc<Assignments>) {
     }
 }
 
-/// Whether the replica is damaged and could be elected, although another one is in sync.
+/// Whether the replica is damaged and could be elected, although another one is in sync. Older
+/// controllers would let the last two replicas step aside at once.
 fn must_step_aside(node_context: &NodeContext, partition: &Partition) -> bool {
     if !partition.is_damaged() {
         return false;
     }
     let local = node_context.config().node_id;
-    node_context.image_now().partition(partition.id()).is_some_and(|known| {
+    let image = node_context.image();
+    if !controllers_support_reports(&image) {
+        return false;
+    }
+    image.partition(partition.id()).is_some_and(|known| {
         let is_electable = known.isr.contains(&local) || known.elr.contains(&local);
         is_electable && known.isr.iter().any(|id| *id != local)
     })
