@@ -50,7 +50,7 @@ impl SnapshotReader<'_> {
             let pid = reader.value("SELECT pg_backend_pid()").await?;
             let has_yielded = AtomicBool::new(false);
             let read = tokio::select! {
-                read = self.read_table(checkpoint, &mut reader, table.oid, &table.name) => read,
+                read = self.read_table(checkpoint, &mut reader, table.oid, &table.name, &has_yielded) => read,
                 Err(reason) = watchdog(env, self.config, &pid, &has_yielded) => return Err(reason),
             };
             let has_yielded = has_yielded.into_inner();
@@ -79,6 +79,7 @@ impl SnapshotReader<'_> {
         reader: &mut PgConnection,
         oid: u32,
         name: &str,
+        has_yielded: &AtomicBool,
     ) -> Result<bool, String> {
         // Without `row_security = off`, a policy would hide rows instead of causing an error.
         // The database's timeouts are meant for short transactions, and would fail every attempt.
@@ -113,7 +114,7 @@ impl SnapshotReader<'_> {
                 let keys = reader.record_key(oid).await?;
                 reader.send_query(&format!("SELECT {columns} FROM {only} {name} {filter}")).await?;
                 let table = self.changes.new_table(schema, table, Vec::new());
-                self.write_rows(checkpoint, reader, table, &keys).await?;
+                self.write_rows(checkpoint, reader, table, &keys, has_yielded).await?;
             }
         }
         reader.rows("COMMIT").await?;
@@ -128,6 +129,7 @@ impl SnapshotReader<'_> {
         reader: &mut PgConnection,
         mut table: Table,
         keys: &[String],
+        has_yielded: &AtomicBool,
     ) -> Result<(), String> {
         let (mut items, mut bytes) = (Vec::new(), 0);
         let mut is_repeated = false;
@@ -161,6 +163,11 @@ impl SnapshotReader<'_> {
             if items.len() >= ITEMS_MAX || bytes >= BYTES_MAX {
                 checkpoint.write(std::mem::take(&mut items)).await?;
                 bytes = 0;
+
+                // The socket can hold many more rows, which the next attempt reads again anyway.
+                if has_yielded.load(Ordering::Relaxed) {
+                    return Err("another session needs the table's lock".to_owned());
+                }
             }
         }
 
