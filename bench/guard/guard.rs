@@ -202,6 +202,10 @@ fn log_to_read(offset: i64) -> (PartitionLog, ReadBounds, Offset) {
         min_one_batch: true,
         with_aborted: false,
     };
+
+    // A read allocates a buffer of this size. Without a warm-up, the count includes the setup of an
+    // allocator page, whose cost depends on what opening the log has freed.
+    drop(black_box(vec![0_u8; 4096]));
     (log, bounds, Offset::new(offset))
 }
 
