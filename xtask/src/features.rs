@@ -19,7 +19,7 @@ pub(crate) fn run() -> Result<()> {
 
     ensure!(
         problems.is_empty(),
-        "{}\nrequest the missing features in crates/keld/Cargo.toml",
+        "{}\nrequest the missing features in that binary's Cargo.toml",
         problems.join("\n")
     );
     Ok(())

@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer number. A crate may depend only on crates with a lower number.
-const LAYERS: [(&str, u8); 45] = [
+const LAYERS: [(&str, u8); 46] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -60,9 +60,10 @@ const LAYERS: [(&str, u8); 45] = [
     ("keld-connect", 5),
     ("keld-streams", 5),
     ("keld-sql-engine", 5),
+    ("keld-command", 5),
     ("keld-sql-views", 6),
     ("keld-ops", 6),
-    ("keld-terminal", 7),
+    ("keld-terminal", 6),
     ("keld-rest-proxy", 7),
     ("keld-kafka-tools", 8),
     ("keld-cli", 9),

@@ -7,7 +7,6 @@ mod bench;
 mod cert;
 mod cluster;
 mod config;
-mod confirm;
 mod consume;
 mod group;
 mod link;
@@ -20,7 +19,7 @@ mod role;
 mod rpk_hints;
 mod schema;
 mod secure;
-pub(crate) mod sql;
+mod sql;
 mod topic;
 mod transaction;
 mod user;
@@ -29,21 +28,16 @@ mod watch;
 mod why;
 
 use clap::error::ErrorKind;
-use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
-use keld_client::{Admin, Client, ClientConfig};
-use keld_config::Properties;
-use keld_config::Scope;
 use keld_env::Env;
 use keld_types::TopicName;
 
-use crate::profiles;
 use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::shared_arguments::{
-    DEFAULT_BOOTSTRAP, add_pairs, client_config, properties, topic_name,
-};
-use keld_ops::{http_schema_registry, librdkafka_properties};
+use keld_ops::shared_arguments::topic_name;
+use keld_terminal::connection_arguments::{Connect, unread_settings};
+use keld_terminal::exit_status::finish;
 use keld_terminal::output::OutputFormat;
+use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
@@ -92,7 +86,7 @@ enum Verb {
     Consume(consume::Consume),
     /// Query topics with SQL, and run live views.
     #[command(after_help = sql::EXAMPLES)]
-    Sql(Box<sql::SqlArgs>),
+    Sql(Box<SqlArgs>),
     /// Inspect consumer groups and reset their offsets.
     #[command(subcommand, after_help = group::EXAMPLES)]
     Group(group::Group),
@@ -182,184 +176,6 @@ impl Topics {
             Some(name) if names.is_empty() => Ok(name),
             _ => Err(Failure::usage("this command takes only one topic")),
         }
-    }
-}
-
-/// Connection options.
-#[derive(Debug, Args)]
-struct Connect {
-    #[command(flatten)]
-    bootstrap: Bootstrap,
-    /// Kafka client property, by its Java or librdkafka name (repeatable).
-    #[arg(short = 'X', value_name = "KEY=VALUE")]
-    setting: Vec<String>,
-    /// Properties file with Java or librdkafka client settings.
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<String>,
-    /// Connection profile (see `keld profile`).
-    #[arg(short = 'P', long, env = "KELD_PROFILE", value_name = "NAME")]
-    profile: Option<String>,
-    /// Confirm the name of a production cluster without prompting.
-    #[arg(long, value_name = "NAME", hide_short_help = true)]
-    yes: Option<String>,
-}
-
-impl Connect {
-    /// Merges the profile, the properties file and `-X`. Later sources take precedence.
-    fn settings(&self) -> Result<Properties, Failure> {
-        let profile = match self.profile.as_deref() {
-            None | Some("") => Properties::new(),
-            Some(name) => profiles::read(&profiles::folder()?, name)?,
-        };
-        let mut given = Properties::new();
-        add_pairs(&mut given, &self.setting);
-        let mut file = properties(self.command_config.as_deref())?;
-        // Applications share the file, and their registry may be unreachable from here.
-        file.remove(http_schema_registry::URL);
-        librdkafka_properties::merge(&[profile, file, given])
-    }
-
-    /// The value of a property that was given with `-X`.
-    fn given(&self, name: &str) -> Option<&str> {
-        let pairs = self.setting.iter().filter_map(|pair| pair.split_once('='));
-        pairs.rev().find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
-    }
-
-    /// Builds the client config for the selected cluster.
-    fn config(&self, settings: &Properties) -> Result<ClientConfig, Failure> {
-        client_config(self.servers(settings)?, settings, "keld")
-    }
-
-    /// Creates a client of the selected cluster and its schema registry. It connects on first use.
-    fn client(&self, env: &Env, settings: &Properties) -> Result<Client, Failure> {
-        let registry = http_schema_registry::from_properties(env, settings);
-        Ok(Client::lazy(env.clone(), self.config(settings)?).with_schema_registry(registry))
-    }
-
-    /// The bootstrap addresses of the selected cluster.
-    fn servers<'a>(&'a self, settings: &'a Properties) -> Result<&'a str, Failure> {
-        let by_setting = settings.get(BOOTSTRAP_SERVERS).map(str::trim);
-        let is_typed =
-            self.given(BOOTSTRAP_SERVERS).or(self.given("metadata.broker.list")).is_some();
-        Ok(match by_setting {
-            Some(servers) if !self.bootstrap.is_typed => servers,
-            Some(servers) if servers != self.bootstrap.servers && is_typed => {
-                return Err(Failure::usage(format!(
-                    "-b {} conflicts with -X {BOOTSTRAP_SERVERS}={servers}: use only one",
-                    self.bootstrap.servers
-                )));
-            }
-            _ => &self.bootstrap.servers,
-        })
-    }
-
-    fn admin(&self, env: &Env) -> Result<Admin, Failure> {
-        self.admin_with(env, &[])
-    }
-
-    /// Like `admin`, with command-specific defaults for some properties.
-    fn admin_with(&self, env: &Env, defaults: &[(&str, &str)]) -> Result<Admin, Failure> {
-        let mut settings = self.settings()?;
-        for (name, value) in defaults {
-            if !settings.contains(name) {
-                settings.set(*name, *value);
-            }
-        }
-        Ok(Admin::new(self.client(env, &settings)?))
-    }
-}
-
-/// The Kafka client properties that commands read.
-const SETTINGS: [&str; 40] = [
-    "bootstrap.servers",
-    "client.id",
-    "security.protocol",
-    "request.timeout.ms",
-    "default.api.timeout.ms",
-    "socket.connection.setup.timeout.ms",
-    "retry.backoff.ms",
-    "retry.backoff.max.ms",
-    "metadata.max.age.ms",
-    "acks",
-    "enable.idempotence",
-    "compression.type",
-    "compression.level",
-    "compression.gzip.level",
-    "compression.lz4.level",
-    "compression.zstd.level",
-    "linger.ms",
-    "max.block.ms",
-    "delivery.timeout.ms",
-    "batch.size",
-    "buffer.memory",
-    "max.request.size",
-    "max.in.flight.requests.per.connection",
-    "transactional.id",
-    "transaction.timeout.ms",
-    "session.timeout.ms",
-    "heartbeat.interval.ms",
-    "max.poll.interval.ms",
-    "auto.commit.interval.ms",
-    "fetch.max.wait.ms",
-    "fetch.min.bytes",
-    "fetch.max.bytes",
-    "max.partition.fetch.bytes",
-    "max.poll.records",
-    "group.instance.id",
-    "group.protocol",
-    "group.remote.assignor",
-    "auto.offset.reset",
-    "isolation.level",
-    "enable.auto.commit",
-];
-
-/// Properties that only one command reads, with that command's name.
-const COMMAND_SETTINGS: [(&str, &str); 5] = [
-    ("consume", "group.id"),
-    ("consume", "partition.assignment.strategy"),
-    ("consume", "share.acquire.mode"),
-    ("produce", "allow.auto.create.topics"),
-    ("produce", "partitioner"),
-];
-
-const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
-
-#[derive(Debug, Args)]
-struct BootstrapServer {
-    /// Bootstrap brokers as comma-separated host:port. bootstrap.servers from a file or -X
-    /// overrides the environment variable.
-    #[arg(short, long, env = "KELD_BOOTSTRAP_SERVERS", default_value = DEFAULT_BOOTSTRAP)]
-    bootstrap_server: String,
-}
-
-/// The bootstrap servers and whether they were given on the command line. A value from the
-/// environment has lower precedence than client properties.
-#[derive(Debug)]
-struct Bootstrap {
-    servers: String,
-    is_typed: bool,
-}
-
-impl Args for Bootstrap {
-    fn augment_args(command: Command) -> Command {
-        BootstrapServer::augment_args(command)
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        BootstrapServer::augment_args_for_update(command)
-    }
-}
-
-impl FromArgMatches for Bootstrap {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let source = matches.value_source("bootstrap_server");
-        let servers = BootstrapServer::from_arg_matches(matches)?.bootstrap_server;
-        Ok(Self { servers, is_typed: source == Some(ValueSource::CommandLine) })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
     }
 }
 
@@ -460,14 +276,6 @@ fn boxed<F: Future>(create: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
     Box::pin(create())
 }
 
-/// Whether `name` is a TLS or SASL property. Checked against the broker's definitions, which use
-/// the same names.
-fn is_protection(name: &str) -> bool {
-    let is_known = || keld_config::definition(Scope::Broker, name).is_some();
-    name == "sasl.mechanism"
-        || (name.starts_with("ssl.") || name.starts_with("sasl.")) && is_known()
-}
-
 /// The values of `-X` on the command line.
 fn given_settings(matches: &ArgMatches) -> impl Iterator<Item = &String> {
     let mut verb = matches;
@@ -475,49 +283,6 @@ fn given_settings(matches: &ArgMatches) -> impl Iterator<Item = &String> {
         verb = inner;
     }
     verb.try_get_many::<String>("setting").ok().flatten().into_iter().flatten()
-}
-
-/// Warnings for `-X` properties that `command` does not read. Files are not checked because other
-/// programs share them.
-pub(crate) fn unread_settings<'a>(
-    pairs: impl Iterator<Item = &'a String>,
-    command: Option<&str>,
-) -> Vec<String> {
-    let names = pairs.map(|pair| pair.split_once('=').map_or(&**pair, |(name, _)| name));
-    let is_read = |name: &str| {
-        SETTINGS.contains(&name)
-            || COMMAND_SETTINGS.iter().any(|it| Some(it.0) == command && it.1 == name)
-            || is_protection(name)
-            || http_schema_registry::is_property(name)
-            || librdkafka_properties::is_translated(name)
-    };
-    names
-        .filter(|name| !is_read(name))
-        .map(|name| match keld_config::nearest(name, SETTINGS) {
-            Some(near) => format!("warning: -X {name} has no effect; did you mean {near}?"),
-            None => format!("warning: -X {name} has no effect"),
-        })
-        .collect()
-}
-
-/// Prints a command's error, if it has one, and returns its exit code.
-pub fn finish(terminal: &mut Terminal, outcome: Outcome) -> i32 {
-    terminal.flush();
-    match outcome {
-        Ok(()) => 0,
-        Err(Failure::Silent) => 1,
-        Err(Failure::Usage(message)) => {
-            terminal.error(format!("error: {message}"));
-            2
-        }
-        Err(Failure::Failed { message, hint }) => {
-            terminal.error(format!("error: {message}"));
-            if let Some(hint) = hint {
-                terminal.error(format!("hint: {hint}"));
-            }
-            1
-        }
-    }
 }
 
 #[cfg(test)]

@@ -15,14 +15,12 @@
 
 mod commands;
 mod man_pages;
-pub mod profiles;
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use commands::finish;
-pub use commands::sql::{ServeArgs, SqlArgs, SqlFormat};
+pub use keld_command::profiles;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use keld_ops::input_files::SURROUNDINGS;
@@ -54,7 +52,7 @@ pub fn commands() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 /// A warning for each `KEY=VALUE` of `-X` that no command reads.
 pub fn unread_client_settings(pairs: &[String]) -> Vec<String> {
-    commands::unread_settings(pairs.iter(), None)
+    keld_terminal::connection_arguments::unread_settings(pairs.iter(), None)
 }
 
 /// The clap definition of all subcommands, for shell completions.

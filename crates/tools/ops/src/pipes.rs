@@ -18,7 +18,7 @@ pub use keld_pipes::TOPIC;
 use keld_pipes::{Change, HIDDEN, Transform};
 use serde::Serialize;
 
-pub use self::config_store::{PipeRefusal, Pipes};
+pub use self::config_store::Pipes;
 pub use self::connector_setting_descriptions::{ConnectorForm, connector_forms};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
@@ -80,8 +80,7 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
         statuses.iter().any(|(at, it)| *at == node && it.state == "failed" && it.reason == reason)
     };
     let change = Change::Declare { name: name.clone(), settings, is_replaced: replace };
-    let is_changed = pipes.change(change).await.map_err(|refusal| {
-        let failure = Failure::from(refusal);
+    let is_changed = pipes.change(change).await.map_err(|failure| {
         match failure.message().contains("already") {
             true => failure.with_hint("add --replace to overwrite it"),
             false => failure,

@@ -10,7 +10,7 @@ mod write;
 
 pub use self::columns::{COLUMNS_MAX, Column, InvalidColumn};
 pub use self::export::{Export, ExportChunk, ExportSummary, InvalidSpan, OffsetSpan};
-pub use self::export_format::{ExportFormat, UnknownFormat, text_cell};
+pub use self::export_format::{ExportFormat, UnknownFormat};
 pub use self::pagination::{Encoding, Records, sample_encoding};
 pub use self::query::{RecordChunk, RecordQuery, detached};
 pub use self::tail::Tail;

@@ -1,7 +1,7 @@
 //! Converts between text and values that are prefixed with a schema ID.
 
 use bytes::Bytes;
-use keld_client::{AbsentFields, Client, ConsumerRecord, SchemaFault};
+use keld_client::{AbsentFields, Client, ConsumerRecord};
 use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
@@ -20,15 +20,6 @@ pub enum ValueFormat {
     /// Record values are encoded with their Schema Registry schema, whatever its format. When
     /// consuming, values without a schema are printed raw.
     Auto,
-}
-
-impl From<SchemaFault> for Failure {
-    fn from(fault: SchemaFault) -> Self {
-        match fault {
-            SchemaFault::Client(error) => error.into(),
-            SchemaFault::Value(reason) => Self::failed(reason),
-        }
-    }
 }
 
 /// A cache of the Schema Registry's schemas in the default context, for encoding and decoding

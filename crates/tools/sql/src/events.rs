@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use datafusion::arrow::datatypes::{DataType, Field};
-use keld_cli::SqlFormat;
 use keld_client::Env;
-use keld_ops::sql_process::STATEMENT_VARIABLE;
+use keld_command::sql_process::STATEMENT_VARIABLE;
 use keld_sql_engine::{ErrorKind, Result, Rows, statement};
+use keld_terminal::sql_arguments::SqlFormat;
 use keld_terminal::stdio::Terminal;
 use serde_json::{Value, json};
 

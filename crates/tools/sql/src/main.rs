@@ -8,12 +8,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use keld_cli::SqlArgs;
 use keld_client::Client;
-use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::sql_process;
-use keld_ops::sql_tunnel::{self, TunnelNetwork};
+use keld_command::command_error::{Failure, Outcome};
+use keld_command::sql_process;
+use keld_command::sql_tunnel::{self, TunnelNetwork};
 use keld_sql_engine::{Engine, STACK_BYTES, Settings, SqlError};
+use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 
 mod events;
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     let worker = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         let mut terminal = Terminal::process();
         let outcome = run(&arguments, &mut terminal);
-        keld_cli::finish(&mut terminal, outcome)
+        keld_terminal::exit_status::finish(&mut terminal, outcome)
     });
     // A panic has already printed its message.
     let code = worker.ok().and_then(|worker| worker.join().ok());

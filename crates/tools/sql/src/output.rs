@@ -7,11 +7,11 @@ use datafusion::error::DataFusionError;
 use datafusion::parquet::arrow::ArrowWriter;
 use datafusion::parquet::basic::{Compression, ZstdLevel};
 use datafusion::parquet::file::properties::WriterProperties;
-use keld_cli::SqlFormat;
-use keld_ops::records::text_cell;
+use keld_command::spreadsheet_cells::text_cell;
 use keld_sql_engine::Result;
 use keld_sql_engine::json_rows::{JsonRows, unique_names};
 use keld_terminal::escape_control_characters::single_line;
+use keld_terminal::sql_arguments::SqlFormat;
 
 mod cells;
 mod destination;

@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use keld_cli::SqlArgs;
 use keld_client::Client;
-use keld_ops::command_error::Failure;
+use keld_command::command_error::Failure;
 use keld_sql_engine::{Engine, Settings};
+use keld_terminal::sql_arguments::SqlArgs;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpListener;

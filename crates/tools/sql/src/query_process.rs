@@ -13,10 +13,10 @@ use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_cli::SqlArgs;
 use keld_client::Client;
-use keld_ops::command_error::Outcome;
+use keld_command::command_error::Outcome;
 use keld_sql_engine::{Engine, Settings};
+use keld_terminal::sql_arguments::SqlArgs;
 
 use crate::memory_guard;
 use crate::postgres::Server;

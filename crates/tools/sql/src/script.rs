@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use keld_cli::{SqlArgs, SqlFormat};
 use keld_client::Env;
-use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::input_files;
+use keld_command::command_error::{Failure, Outcome};
+use keld_command::input_files;
 use keld_sql_engine::statement::{self, SCRIPT_BYTES_MAX, Statement};
 use keld_sql_engine::{Rows, StatementContext};
 use keld_terminal::progress::{self, Progress};
+use keld_terminal::sql_arguments::{SqlArgs, SqlFormat};
 use keld_terminal::stdio::Terminal;
 
 use crate::executor::{Executor, Response, returns_rows};

@@ -5,11 +5,11 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use keld_cli::SqlArgs;
 use keld_client::Client;
-use keld_ops::command_error::{Failure, Outcome};
+use keld_command::command_error::{Failure, Outcome};
 use keld_sql_engine::{Engine, Settings};
 use keld_sql_views::{Runner, RunnerSettings};
+use keld_terminal::sql_arguments::SqlArgs;
 use keld_terminal::stdio::Terminal;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;

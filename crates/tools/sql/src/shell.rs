@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::arrow::array::AsArray as _;
-use keld_ops::command_error::{Failure, Outcome};
+use keld_command::command_error::{Failure, Outcome};
 use keld_sql_engine::statement::{Name, is_complete};
 use keld_sql_engine::{Rows, Session, StatementContext};
 use rustyline::completion::Completer;
@@ -77,7 +77,7 @@ pub(crate) fn run(runtime: &Runtime, runner: &mut ScriptRunner<'_>) -> Outcome {
             None => line,
         };
         let outcome = runtime.block_on(runner.run(&script));
-        keld_cli::finish(runner.terminal, outcome);
+        keld_terminal::exit_status::finish(runner.terminal, outcome);
     }
 }
 

@@ -9,7 +9,7 @@ use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 
 use crate::stdio::Terminal;
-use keld_ops::command_error::{Failure, Outcome};
+use keld_command::command_error::{Failure, Outcome};
 
 /// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;

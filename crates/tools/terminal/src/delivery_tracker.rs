@@ -15,9 +15,9 @@ use keld_client::{
 use keld_env::Clock;
 
 use crate::stdio::Terminal;
-use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::shutdown_signal::Stop;
-use keld_ops::text_formatting::plural;
+use keld_command::command_error::{Failure, Outcome};
+use keld_command::shutdown_signal::Stop;
+use keld_command::text_formatting::plural;
 
 /// Maximum number of in-flight records. The producer's `send` limits their bytes.
 const IN_FLIGHT_MAX: usize = 20_000;

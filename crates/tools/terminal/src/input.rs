@@ -9,8 +9,8 @@ use keld_config::{ByteOrder, UTF_8_MARK};
 use keld_env::Env;
 use tokio::sync::mpsc;
 
-use keld_ops::command_error::Failure;
-use keld_ops::shutdown_signal::Stop;
+use keld_command::command_error::Failure;
+use keld_command::shutdown_signal::Stop;
 
 /// The maximum number of input records that are read ahead of the producer. This applies
 /// backpressure when the broker is slower than the input.

@@ -1,10 +1,14 @@
-//! Terminal input and output: streams, tables and progress bars.
+//! Terminal input and output: streams, shared flags, tables and progress bars.
 
+mod confirm;
+pub mod connection_arguments;
 pub mod consumer_output;
 pub mod delivery_tracker;
 pub mod escape_control_characters;
+pub mod exit_status;
 pub mod input;
 pub mod output;
 pub mod progress;
 pub mod share_consumer_output;
+pub mod sql_arguments;
 pub mod stdio;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
+use keld_command::command_error::Failure;
+use keld_command::progress_reporter::{Monitor, PhaseProgress};
+use keld_command::shutdown_signal::Stop;
 use keld_env::{Clock, Env, Monotonic};
-use keld_ops::command_error::Failure;
-use keld_ops::progress_reporter::{Monitor, PhaseProgress};
-use keld_ops::shutdown_signal::Stop;
 
 use crate::stdio::Terminal;
 

@@ -7,7 +7,7 @@ use keld_client::{AcknowledgeType, ShareConsumer, ShareRecord};
 use keld_env::Env;
 
 use crate::stdio::Terminal;
-use keld_ops::command_error::Outcome;
+use keld_command::command_error::Outcome;
 
 /// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -41,7 +41,7 @@ impl ShareOutput<'_> {
     pub async fn poll(
         &mut self,
         timeout: Duration,
-    ) -> Result<Vec<ShareRecord>, keld_ops::command_error::Failure> {
+    ) -> Result<Vec<ShareRecord>, keld_command::command_error::Failure> {
         Ok(self.consumer.poll(timeout).await?)
     }
 

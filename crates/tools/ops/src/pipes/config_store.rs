@@ -9,9 +9,6 @@ use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, Refu
 
 use crate::command_error::Failure;
 
-/// The error when a change to a pipe (built-in connector) is rejected or fails.
-pub type PipeRefusal = Refused<ClientError>;
-
 /// A client that reads and changes the pipes (built-in connectors) of one cluster.
 #[derive(Clone, Debug)]
 pub struct Pipes {
@@ -53,8 +50,11 @@ impl Pipes {
 
     /// Applies a change to the definitions of the cluster's pipes (built-in connectors). Returns
     /// `false` if it had no effect.
-    pub async fn change(&self, change: Change) -> Result<bool, PipeRefusal> {
-        PipeStore::new(&self.client).change(&change, KINDS).await
+    pub async fn change(&self, change: Change) -> Result<bool, Failure> {
+        PipeStore::new(&self.client).change(&change, KINDS).await.map_err(|refusal| match refusal {
+            Refused::Invalid(reason) => Failure::failed(reason),
+            Refused::Failed(error) => error.into(),
+        })
     }
 
     /// Parses the sample input `bytes` into items, as the source connector of `pipe` would.
@@ -95,14 +95,5 @@ impl Pipes {
         end.await;
         worker.stop(&context).await;
         worker.state(&context)
-    }
-}
-
-impl From<PipeRefusal> for Failure {
-    fn from(refusal: PipeRefusal) -> Self {
-        match refusal {
-            PipeRefusal::Invalid(reason) => Self::failed(reason),
-            PipeRefusal::Failed(error) => error.into(),
-        }
     }
 }

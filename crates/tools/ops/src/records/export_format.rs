@@ -14,16 +14,12 @@
 use std::str::FromStr;
 
 use keld_client::ConsumerRecord;
+use keld_command::spreadsheet_cells::{BINARY_PREFIX, text_cell};
 use keld_types::base64;
 use serde_json::{Map, Value};
 
 use super::columns::{Cell, Cells, Column};
 use crate::json_record::{self, Binary};
-
-const BINARY_PREFIX: &str = "base64:";
-
-/// The characters that start a formula. Some spreadsheets accept the full-width forms too.
-const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// The file format of an export.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -142,26 +138,6 @@ fn data_cell(bytes: &[u8]) -> String {
         Ok(text) if !text.contains(is_binary) => text_cell(text),
         _ => format!("{BINARY_PREFIX}{}", base64::encode(bytes)),
     }
-}
-
-/// Formats text as a CSV cell that a spreadsheet does not run as a formula.
-pub fn text_cell(text: &str) -> String {
-    if is_number(text) {
-        return text.to_owned();
-    }
-    // Spreadsheets skip blanks before a formula.
-    let start = text.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
-    let needs_mark = start.starts_with(FORMULA_STARTS)
-        || text.starts_with(['\t', '\r', '\n', '\''])
-        || text.starts_with(BINARY_PREFIX);
-    let mark = if needs_mark { "'" } else { "" };
-    format!("\"{mark}{}\"", text.replace('"', "\"\""))
-}
-
-/// Whether `text` is a plain number such as `-1.5e3`, which is no formula despite its sign.
-fn is_number(text: &str) -> bool {
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
-    unsigned.starts_with(|it: char| it.is_ascii_digit()) && unsigned.parse::<f64>().is_ok()
 }
 
 #[cfg(test)]

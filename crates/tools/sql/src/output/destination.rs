@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use keld_ops::command_error::{Failure, Outcome};
+use keld_command::command_error::{Failure, Outcome};
 use tempfile::TempPath;
 
 pub(crate) struct OutputFile {

@@ -5,7 +5,7 @@
 
 use keld_client::security::Secret;
 use keld_client::{Client, ClientError};
-use keld_ops::command_error::Failure;
+use keld_command::command_error::Failure;
 use keld_security::jaas::quote;
 
 const DEFAULT_MECHANISM: &str = "SCRAM-SHA-512";

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use keld_client::{ApiError, ClientError, TransactionError};
+use keld_client::{ApiError, ClientError, SchemaFault, TransactionError};
 use keld_types::ErrorCode;
 
 /// The error of a failed command.
@@ -54,7 +54,7 @@ impl Failure {
     }
 
     /// The error for a blocking task that ended without a result.
-    pub(crate) fn task_lost() -> Self {
+    pub fn task_lost() -> Self {
         Self::failed("a background task ended unexpectedly")
     }
 
@@ -98,6 +98,15 @@ impl From<TransactionError> for Failure {
             error => error.cause().and_then(ClientError::advice),
         };
         Self::Failed { message: error.to_string(), hint: hint.map(str::to_owned) }
+    }
+}
+
+impl From<SchemaFault> for Failure {
+    fn from(fault: SchemaFault) -> Self {
+        match fault {
+            SchemaFault::Client(error) => error.into(),
+            SchemaFault::Value(reason) => Self::failed(reason),
+        }
     }
 }
 

@@ -32,7 +32,7 @@ pub fn client_config(
 }
 
 /// Like [`client_config`], but reads only the Java names, as a broker does for a cluster link.
-pub(crate) fn java_client_config(
+pub fn java_client_config(
     bootstrap: &str,
     properties: &Properties,
     client_id: &str,
@@ -82,7 +82,7 @@ pub fn admin(env: &Env, config: ClientConfig) -> Admin {
 /// Creates an admin client for a cluster other than the one that `env` was made for. In the
 /// console, the network of `env` sends the caller's credentials and address on every connection,
 /// and the other cluster must not get them.
-pub(crate) fn other_cluster_admin(env: &Env, config: ClientConfig) -> Admin {
+pub fn other_cluster_admin(env: &Env, config: ClientConfig) -> Admin {
     let network = std::sync::Arc::new(keld_env::os::OsNetwork);
     admin(&Env { network, ..env.clone() }, config)
 }

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use keld_config::Properties;
 
-use keld_ops::command_error::{Failure, Outcome};
-use keld_ops::input_files::properties;
-use keld_ops::text_formatting::properties_value;
+use crate::command_error::{Failure, Outcome};
+use crate::input_files::properties;
+use crate::text_formatting::properties_value;
 
 /// The property that marks a production cluster. Kafka's clients ignore it.
 pub const PRODUCTION: &str = "keld.production";
@@ -77,7 +77,7 @@ pub fn read(folder: &Path, name: &str) -> Result<Properties, Failure> {
 }
 
 /// Renames librdkafka's `metadata.broker.list` to `bootstrap.servers`, which takes precedence.
-pub(crate) fn rename_broker_list(settings: &mut Properties) {
+pub fn rename_broker_list(settings: &mut Properties) {
     if let Some(servers) = settings.remove("metadata.broker.list")
         && !settings.contains("bootstrap.servers")
     {
@@ -86,7 +86,7 @@ pub(crate) fn rename_broker_list(settings: &mut Properties) {
 }
 
 /// Makes the file paths in `settings` absolute, so that a profile works in any directory.
-pub(crate) fn make_paths_absolute(settings: &mut Properties) -> Outcome {
+pub fn make_paths_absolute(settings: &mut Properties) -> Outcome {
     let mut absolute = Vec::new();
     for (name, value) in settings.iter() {
         let (scheme, path) = match value.trim().strip_prefix("file://") {
@@ -117,7 +117,7 @@ pub(crate) fn make_paths_absolute(settings: &mut Properties) -> Outcome {
 }
 
 /// Writes a profile. A new file has mode 0600 because it may contain passwords.
-pub(crate) fn write(folder: &Path, name: &str, settings: &Properties, replace: bool) -> Outcome {
+pub fn write(folder: &Path, name: &str, settings: &Properties, replace: bool) -> Outcome {
     let file = path(folder, name)?;
     let wrong = |error: io::Error| {
         let failure = Failure::failed(format!("cannot write {}: {error}", file.display()));
@@ -141,7 +141,8 @@ pub(crate) fn write(folder: &Path, name: &str, settings: &Properties, replace: b
     options.open(&file).and_then(|mut file| file.write_all(text.as_bytes())).map_err(wrong)
 }
 
-pub(crate) fn remove(folder: &Path, name: &str) -> Outcome {
+/// Deletes the profile `name`.
+pub fn remove(folder: &Path, name: &str) -> Outcome {
     read(folder, name)?;
     let file = path(folder, name)?;
     fs::remove_file(&file)

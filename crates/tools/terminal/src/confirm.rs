@@ -2,16 +2,17 @@
 
 use std::io::BufRead as _;
 
-use super::Connect;
-use crate::profiles;
-use keld_ops::command_error::{Failure, Outcome};
-use keld_terminal::stdio::Terminal;
+use keld_command::command_error::{Failure, Outcome};
+use keld_command::profiles;
+
+use crate::connection_arguments::Connect;
+use crate::stdio::Terminal;
 
 impl Connect {
     /// Requires confirmation before the action `what` runs on a cluster that a connection profile
     /// marks as production. The user confirms by giving the profile's name with `--yes` or at a
     /// prompt. Other clusters need no confirmation.
-    pub(super) fn confirm(&self, terminal: &mut Terminal, what: &str) -> Outcome {
+    pub fn confirm(&self, terminal: &mut Terminal, what: &str) -> Outcome {
         let Some(name) = self.production_name()? else { return Ok(()) };
         let settings = self.settings()?;
         let servers = self.servers(&settings)?;
@@ -34,7 +35,7 @@ impl Connect {
 
     /// Like [`Self::confirm`], but in an interactive terminal it also asks for confirmation (`y/N`)
     /// if the cluster is not marked as production.
-    pub(super) fn confirm_on_any_cluster(&self, terminal: &mut Terminal, what: &str) -> Outcome {
+    pub fn confirm_on_any_cluster(&self, terminal: &mut Terminal, what: &str) -> Outcome {
         if !terminal.is_interactive || self.yes.is_some() || self.production_name()?.is_some() {
             return self.confirm(terminal, what);
         }

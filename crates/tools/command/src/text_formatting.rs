@@ -81,7 +81,7 @@ pub fn human_bytes(bytes: u64) -> String {
 }
 
 /// Formats a duration in its two largest units, such as `2 h 30 min`.
-pub(crate) fn human_seconds(seconds: i64) -> String {
+pub fn human_seconds(seconds: i64) -> String {
     let (large, small) = match seconds {
         ..60 => return format!("{seconds} s"),
         60..3_600 => ((seconds / 60, "min"), (seconds % 60, "s")),

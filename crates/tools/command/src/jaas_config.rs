@@ -12,7 +12,7 @@ use crate::command_error::Failure;
 use crate::input_files;
 
 /// librdkafka's properties for a keytab and its principal.
-pub(crate) const KERBEROS_PROPERTIES: [&str; 2] = [KEYTAB, PRINCIPAL];
+pub const KERBEROS_PROPERTIES: [&str; 2] = [KEYTAB, PRINCIPAL];
 
 const KEYTAB: &str = "sasl.kerberos.keytab";
 const PRINCIPAL: &str = "sasl.kerberos.principal";
@@ -21,7 +21,7 @@ const JAAS: &str = "sasl.jaas.config";
 
 /// Returns `given` with `sasl.jaas.config` set, if the protocol uses SASL and credentials are found.
 /// `jvm_options` is the value of `KAFKA_OPTS`.
-pub(crate) fn complete(given: &Properties, jvm_options: &str) -> Result<Properties, Failure> {
+pub fn complete(given: &Properties, jvm_options: &str) -> Result<Properties, Failure> {
     let mut settings = given.clone();
     let protocol = value(given, "security.protocol").unwrap_or_default().to_uppercase();
     if !protocol.starts_with("SASL") || value(given, JAAS).is_some() {
