@@ -10,13 +10,14 @@ use crate::external_registry::ExternalRegistry;
 use crate::listener_probe::missing_sasl;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use coordinators::CoordinatorKey;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use keld_env::{Address, Env, Monotonic};
 use keld_transport::{protected, protected_later, timer};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ApiVersionsResponse, MetadataRequest};
 use keld_wire::{Rpc, Str};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -26,6 +27,10 @@ use tokio::sync::oneshot;
 
 /// How long all brokers may be unreachable before the client logs it. Retries continue.
 const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(2);
+
+/// How long a request for any broker waits for a connection before it also tries the next broker.
+/// A hung broker still accepts connections, and would hold the request for `request.timeout.ms`.
+const NEXT_BROKER_DELAY: Duration = Duration::from_secs(1);
 
 /// A handle to a cluster: a connection pool and a metadata cache. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -520,17 +525,36 @@ impl Client {
         };
         let start = turn % known.len().max(1);
         let in_turn = known[start..].iter().chain(&known[..start]);
-        let (mut reasons, mut rejected) = (Vec::new(), None);
         let bootstrap = self.config().bootstrap.iter().filter(|address| !known.contains(address));
-        for address in in_turn.chain(bootstrap) {
-            match self.open(address).await {
-                Ok(connection) => return Ok((address.clone(), connection)),
-                Err(error) => {
+        let mut untried: VecDeque<&Address> = in_turn.chain(bootstrap).collect();
+
+        let clock = &*self.env().clock;
+        let mut attempts = FuturesUnordered::new();
+        let mut reasons = Vec::new();
+        let mut rejected = None;
+        loop {
+            if let Some(address) = untried.pop_front() {
+                attempts.push(async move { (address, self.open(address).await) });
+            }
+            let ended = if untried.is_empty() {
+                attempts.next().await
+            } else {
+                let deadline = clock.monotonic() + NEXT_BROKER_DELAY;
+                let Ok(ended) = timer::until(clock, deadline, attempts.next()).await else {
+                    continue;
+                };
+                ended
+            };
+            match ended {
+                Some((address, Ok(connection))) => return Ok((address.clone(), connection)),
+                Some((_, Err(error))) => {
                     reasons.push(error.to_string());
                     rejected = rejected.or(Some(error).filter(ClientError::is_rejection));
                 }
+                None => break,
             }
         }
+
         // Prefer an authentication failure, which is not retriable.
         Err(rejected.unwrap_or_else(|| ClientError::Bootstrap { reasons: reasons.join("; ") }))
     }

@@ -54,7 +54,11 @@ fn errors_name_the_unreachable_broker_or_missing_topic() {
 
 /// A listener that replies to each connection's first bytes with `answer`, or never if `None`.
 async fn answer_with(env: Env, answer: Option<Vec<u8>>) {
-    let address = Address { host: HOST.to_owned(), port: PORT };
+    answer_on(HOST, env, answer).await;
+}
+
+async fn answer_on(host: &str, env: Env, answer: Option<Vec<u8>>) {
+    let address = Address { host: host.to_owned(), port: PORT };
     let mut listener = env.network.listen(address, 4).await.expect("a free port");
     let mut kept = Vec::new();
     loop {
@@ -67,6 +71,25 @@ async fn answer_with(env: Env, answer: Option<Vec<u8>>) {
         }
         kept.push(stream);
     }
+}
+
+#[test]
+fn a_hung_broker_does_not_hold_up_a_request_that_any_broker_can_answer() {
+    let mut simulation = Simulation::new(5);
+    let (_broker, _process) = FakeBroker::start(&mut simulation, 1);
+    let hung = simulation.process("hung");
+    hung.env().spawn.spawn("server", Box::pin(answer_on("hung", hung.env().clone(), None)));
+    let process = simulation.process("client");
+    let env = process.env().clone();
+
+    let mut config = config();
+    config.bootstrap.insert(0, Address { host: "hung".to_owned(), port: PORT });
+    config.api_timeout = Duration::from_secs(3);
+    let connected = simulation.run(&process, async move {
+        let client = Client::connect(env, config).await?;
+        Ok::<_, ClientError>(client.metadata().brokers.len())
+    });
+    assert_eq!(connected, Ok(Ok(1)));
 }
 
 fn connect_to(answer: Option<Vec<u8>>) -> ClientError {

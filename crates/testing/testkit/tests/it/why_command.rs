@@ -126,6 +126,11 @@ fn a_stalled_follower_is_reported() {
     let still = cluster.ids().into_iter().find(|id| *id != leader && *id != controller);
     let still = still.expect("a third node");
     let _writer = Writer::start(&bootstrap, "orders");
+    // A producer that is still starting may be waiting for a response from the paused node.
+    eventually("the producer writes", || {
+        let log = cluster.log_bytes(leader, "orders", 0).map_err(|error| error.to_string())?;
+        if log.is_empty() { Err("the log is empty".to_owned()) } else { Ok(()) }
+    });
     cluster.pause(still);
     let bootstrap = cluster.node(leader).bootstrap();
     let follower = named(&bootstrap, &["orders", "--is", "topic"], "follower");
