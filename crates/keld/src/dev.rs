@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use clap::{CommandFactory as _, Parser};
+use clap::{ArgGroup, CommandFactory as _, Parser};
 use keld_cli::StopSignals;
 use keld_env::Env;
 use keld_env::os::free_port;
 
 use crate::command_output::print_status;
 use crate::embedded_node::{LocalNode, data_directory};
+use crate::local_cluster::fixture::Fixture;
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
 use crate::node_services::{self, Roles};
 use crate::{logging, sql_server, start};
@@ -35,7 +36,8 @@ const FREE_LISTENERS: [(&str, &str); 2] =
 #[command(
     name = "keld dev",
     bin_name = "keld dev",
-    after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, one process each"
+    after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, one process each\n  keld dev -- pytest      # a throwaway broker for one command",
+    group = ArgGroup::new("throwaway").conflicts_with_all(["port", "data", "sql_port"])
 )]
 struct Arguments {
     /// The client port of the first node; 0 picks free ports, also for the console and the registry.
@@ -62,6 +64,20 @@ struct Arguments {
     /// Minimum log level: error, warn, info, debug or trace.
     #[arg(long, default_value = "warn")]
     log_level: String,
+    /// Run a throwaway cluster for a test: print its addresses as a JSON line, take fault commands
+    /// on standard input, and remove it when that ends.
+    #[arg(long, group = "throwaway")]
+    fixture: bool,
+    /// Create the topics, schemas and users of this `keld apply` directory in a throwaway cluster.
+    #[arg(long, value_name = "DIRECTORY", requires = "throwaway")]
+    seed: Option<PathBuf>,
+    /// Let the fixture fail, delay and drop client requests on command.
+    #[arg(long, requires = "throwaway", conflicts_with = "command")]
+    request_faults: bool,
+    /// Run this command with a throwaway cluster, whose addresses are in KAFKA_BOOTSTRAP_SERVERS
+    /// and SCHEMA_REGISTRY_URL, and exit with its status.
+    #[arg(last = true, value_name = "COMMAND", group = "throwaway")]
+    command: Vec<String>,
 }
 
 /// The command's definition, for completions and man pages.
@@ -89,6 +105,19 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
             .split_once('=')
             .with_context(|| format!("--override {text}: expected NAME=VALUE"))?;
         options.push((name.to_owned(), value.to_owned()));
+    }
+    if arguments.fixture || !arguments.command.is_empty() {
+        // First, so that --override wins.
+        options.insert(0, ("keld.log.level".to_owned(), arguments.log_level));
+        let fixture = Fixture {
+            nodes: arguments.nodes,
+            options,
+            seed: arguments.seed,
+            has_request_faults: arguments.request_faults,
+            command: arguments.command,
+        };
+        let runtime = start::runtime()?;
+        return runtime.block_on(fixture.run(runtime.env())).context("the fixture panicked")?;
     }
     let data = arguments.data.as_deref().unwrap_or(Path::new(""));
     ensure!(

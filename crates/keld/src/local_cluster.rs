@@ -4,6 +4,12 @@
 //! `keld start`, so it can be killed, inspected and restarted by hand. A node stops when its
 //! standard input closes, and so ends with this process however that ends.
 
+mod fault_commands;
+mod fault_proxy;
+pub(crate) mod fixture;
+mod request_faults;
+
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -13,9 +19,10 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use keld_cli::StopSignals;
 use keld_client::{Admin, Client, ClientConfig};
-use keld_config::{NodeConfig, Properties};
+use keld_config::{NodeConfig, Properties, SslOptions};
 use keld_env::os::free_port;
 use keld_env::{Address, Env, Monotonic};
+use keld_transport::https::Document;
 
 use crate::command_output::print_status;
 use crate::embedded_node::{NodePorts, properties};
@@ -36,6 +43,12 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between status checks of a local cluster or of its node processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The first pause between attempts to reach a node that is starting, which takes about as long.
+const START_BACKOFF: Duration = Duration::from_millis(10);
+
+/// The limit on the response of an HTTP endpoint that is asked whether it is ready.
+const PROBE_BYTES_MAX: usize = 1 << 20;
+
 /// Number of log lines shown of a node that has exited.
 const LAST_LINES: usize = 5;
 
@@ -48,6 +61,8 @@ pub(crate) struct LocalCluster {
     directory: PathBuf,
     all_ports: Vec<NodePorts>,
     options: Vec<(String, String)>,
+    /// Further options of single nodes, by node ID.
+    node_options: BTreeMap<u16, Vec<(String, String)>>,
 }
 
 /// A node's child process.
@@ -121,7 +136,7 @@ impl LocalCluster {
             };
             all_ports.push(NodePorts { id, port, controller_port: free_port()? });
         }
-        Ok(Self { directory, all_ports, options })
+        Ok(Self { directory, all_ports, options, node_options: BTreeMap::new() })
     }
 
     /// Runs the nodes until a stop signal arrives.
@@ -184,6 +199,9 @@ impl LocalCluster {
             fs::create_dir_all(home.data())
                 .with_context(|| format!("cannot create {}", home.data().display()))?;
             let mut properties = properties(ports, &self.all_ports, &home.data(), &self.options);
+            for (name, value) in self.node_options.get(&ports.id).into_iter().flatten() {
+                properties.set(name.as_str(), value.as_str());
+            }
             if !properties.contains(OPTION_HTTP) {
                 properties.set(OPTION_HTTP, format!("127.0.0.1:{}", free_port()?));
             }
@@ -216,6 +234,16 @@ impl LocalCluster {
         Ok(Some(id.with_context(|| format!("no cluster.id in {}", path.display()))?.to_owned()))
     }
 
+    /// An admin client for nodes that are starting, whose calls give up after `timeout`.
+    fn admin(&self, env: &Env, timeout: Duration) -> Admin {
+        let mut config = ClientConfig::new(self.all_ports.iter().map(address).collect());
+        config.api_timeout = timeout;
+        config.request_timeout = timeout / 2;
+        config.retry_backoff = START_BACKOFF;
+        config.retry_backoff_max = POLL_INTERVAL;
+        Admin::new(Client::lazy(env.clone(), config))
+    }
+
     /// Waits until all brokers have joined the cluster.
     async fn await_cluster(
         &self,
@@ -223,10 +251,7 @@ impl LocalCluster {
         processes: &mut [NodeProcess],
         began: Monotonic,
     ) -> anyhow::Result<bool> {
-        let mut config = ClientConfig::new(self.all_ports.iter().map(address).collect());
-        config.api_timeout = Duration::from_secs(2);
-        config.request_timeout = Duration::from_secs(1);
-        let admin = Admin::new(Client::lazy(env.clone(), config));
+        let admin = self.admin(env, Duration::from_secs(2));
         loop {
             if let Ok(cluster) = admin.describe_cluster(false).await
                 && cluster.brokers.len() == self.all_ports.len()
@@ -296,7 +321,22 @@ impl NodeProcess {
     fn kill(&mut self) {
         // Fails only if the process has already exited.
         self.child.kill().ok();
-        self.child.wait().ok();
+        self.ended = self.child.wait().ok();
+    }
+
+    /// Waits until a GET request for `url`, one of this node's, succeeds.
+    async fn await_url(&mut self, env: &Env, url: &str) -> anyhow::Result<()> {
+        let id = self.ports.id;
+        let document = Document::new(env, url, &SslOptions::default(), PROBE_BYTES_MAX)?;
+        let deadline = env.clock.monotonic() + START_TIMEOUT;
+        loop {
+            let Err(error) = document.get(START_TIMEOUT).await else { return Ok(()) };
+            if let Some(status) = self.poll_exit()? {
+                bail!("node {id} exited ({status}):\n{}", self.home.last_lines());
+            }
+            ensure!(env.clock.monotonic() < deadline, "node {id} is not ready: {url}: {error}");
+            env.clock.sleep_until(env.clock.monotonic() + START_BACKOFF).await;
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod container;
 mod demo;
 mod drop_in_replacement;
 mod exit_behavior;
+mod fixture;
 mod guides;
 mod input_validation;
 mod link_offset_sync;

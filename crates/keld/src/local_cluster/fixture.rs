@@ -1,0 +1,245 @@
+//! A throwaway cluster for other programs' tests: `keld dev --fixture` and `keld dev -- COMMAND`.
+//!
+//! It picks every port, keeps its data in a temporary directory, and removes that when it ends.
+//! Standard output has only JSON lines; `docs/design/fixtures.md` gives the contract.
+
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+
+use anyhow::{Context, bail, ensure};
+use keld_cli::StopSignals;
+use keld_client::{GroupId, TransactionalId};
+use keld_env::Env;
+use keld_env::os::free_port;
+use rustix::process::{Pid, Signal, kill_process};
+use serde::Serialize;
+
+use super::fault_commands::FaultCommands;
+use super::request_faults::FaultRules;
+use super::{LocalCluster, NodeProcess, OPTION_HTTP, OPTION_REGISTRY, POLL_INTERVAL, fault_proxy};
+use crate::command_output::print_result;
+
+/// The version of the ready line. Added fields do not change it.
+const CONTRACT_VERSION: u32 = 1;
+
+/// The options that a fixture must choose itself, because it reports and removes what they name.
+const OWN_OPTIONS: [&str; 6] =
+    ["listeners", "advertised.listeners", "log.dirs", "log.dir", OPTION_HTTP, OPTION_REGISTRY];
+
+/// The group and transactional ID whose coordinators must answer before the fixture is ready.
+const PROBE_ID: &str = "keld-fixture";
+
+/// What the user asked a fixture for.
+#[derive(Debug)]
+pub(crate) struct Fixture {
+    pub(crate) nodes: u16,
+    pub(crate) options: Vec<(String, String)>,
+    /// A directory for `keld apply`.
+    pub(crate) seed: Option<PathBuf>,
+    /// Whether clients connect through proxies that can inject request faults.
+    pub(crate) has_request_faults: bool,
+    /// The program to run and its arguments. Without one, standard input controls the fixture.
+    pub(crate) command: Vec<String>,
+}
+
+/// The first line of standard output.
+#[derive(Debug, Serialize)]
+struct ReadyLine {
+    version: u32,
+    bootstrap_servers: String,
+    schema_registry_url: String,
+    http_url: String,
+    data_directory: PathBuf,
+    nodes: Vec<NodeAddresses>,
+}
+
+#[derive(Debug, Serialize)]
+struct NodeAddresses {
+    id: u16,
+    bootstrap_server: String,
+    schema_registry_url: String,
+    http_url: String,
+}
+
+/// A fixture's nodes and directory. Dropping it kills the nodes and removes the directory.
+struct RunningFixture {
+    cluster: LocalCluster,
+    processes: Vec<NodeProcess>,
+}
+
+/// A child process that is killed when it is dropped.
+struct Subprocess(Child);
+
+impl Fixture {
+    /// Runs the fixture until its command or its standard input ends.
+    pub(crate) async fn run(self, env: Env) -> anyhow::Result<ExitCode> {
+        if let Some((name, _)) = self.options.iter().find(|it| OWN_OPTIONS.contains(&&*it.0)) {
+            bail!("--override {name}: a fixture sets this itself; remove it");
+        }
+        let mut stop = StopSignals::catch()?;
+        let mut running = self.create(&env)?;
+        let rules = self.has_request_faults.then(FaultRules::default);
+
+        let ready = tokio::select! {
+            ready = self.start(&env, &mut running, rules.as_ref()) => ready?,
+            () = stop.received() => bail!("stopped before the cluster was ready"),
+        };
+        if let Some((program, arguments)) = self.command.split_first() {
+            return wrap(&env, Command::new(program).args(arguments), &ready, stop).await;
+        }
+
+        print_result(format_args!("{}\n", serde_json::to_string(&ready)?))?;
+        let commands = FaultCommands { env: &env, processes: &mut running.processes, rules };
+        tokio::select! {
+            served = commands.serve() => served?,
+            () = stop.received() => {}
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn create(&self, env: &Env) -> anyhow::Result<RunningFixture> {
+        let directory = std::env::temp_dir().join(format!("keld-fixture-{}", env.random.uuid()));
+        // First, so that --override wins. Without syncs, a killed node still keeps its records.
+        let mut options = vec![("keld.durability".to_owned(), "replicated".to_owned())];
+        options.extend(self.options.iter().cloned());
+        let cluster = LocalCluster::new(directory.clone(), 0, self.nodes, options)?;
+
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&directory)
+            .with_context(|| format!("cannot create {}; check TMPDIR", directory.display()))?;
+        Ok(RunningFixture { cluster, processes: Vec::new() })
+    }
+
+    /// Starts the nodes, waits until every service answers, and applies the seed.
+    async fn start(
+        &self,
+        env: &Env,
+        running: &mut RunningFixture,
+        rules: Option<&FaultRules>,
+    ) -> anyhow::Result<ReadyLine> {
+        let RunningFixture { cluster, processes } = running;
+        let mut client_ports = Vec::new();
+        for node in &cluster.all_ports {
+            let Some(rules) = rules else {
+                client_ports.push(node.port);
+                continue;
+            };
+            let upstream_port = free_port()?;
+            let proxy_port = fault_proxy::start(env, upstream_port, rules.clone()).await?;
+            let options = fault_proxy::listener_options(node, upstream_port, proxy_port);
+            cluster.node_options.insert(node.id, options);
+            client_ports.push(proxy_port);
+        }
+
+        let began = env.clock.monotonic();
+        *processes = cluster.start(env)?;
+        cluster.await_cluster(env, processes, began).await?;
+        let admin = cluster.admin(env, super::START_TIMEOUT);
+        admin.list_group_offsets(&GroupId::new(PROBE_ID), None).await?;
+        admin.describe_transactions(&[TransactionalId::new(PROBE_ID)]).await?;
+        for process in &mut *processes {
+            let url = format!("http://{}/subjects", process.registry);
+            process.await_url(env, &url).await?;
+        }
+        if let Some(seed) = &self.seed {
+            apply(env, seed, &cluster.bootstrap()).await?;
+        }
+
+        let addresses = |(process, port): (&NodeProcess, u16)| NodeAddresses {
+            id: process.ports.id,
+            bootstrap_server: format!("127.0.0.1:{port}"),
+            schema_registry_url: format!("http://{}", process.registry),
+            http_url: format!("http://{}", process.http),
+        };
+        let nodes: Vec<_> = processes.iter().zip(client_ports).map(addresses).collect();
+        let servers: Vec<&str> = nodes.iter().map(|node| &*node.bootstrap_server).collect();
+        let first = nodes.first().context("a fixture needs a node")?;
+        Ok(ReadyLine {
+            version: CONTRACT_VERSION,
+            bootstrap_servers: servers.join(","),
+            schema_registry_url: first.schema_registry_url.clone(),
+            http_url: first.http_url.clone(),
+            data_directory: cluster.directory.clone(),
+            nodes,
+        })
+    }
+}
+
+impl Drop for RunningFixture {
+    fn drop(&mut self) {
+        self.processes.iter_mut().for_each(NodeProcess::kill);
+        if let Err(error) = fs::remove_dir_all(&self.cluster.directory) {
+            tracing::warn!("cannot remove {}: {error}", self.cluster.directory.display());
+        }
+    }
+}
+
+impl Subprocess {
+    /// Starts `command` without the connection profile of this process's environment, which would
+    /// send `keld` commands to another cluster.
+    fn spawn(command: &mut Command) -> anyhow::Result<Self> {
+        let child = command.env_remove("KELD_PROFILE").spawn();
+        Ok(Self(child.with_context(|| format!("cannot run {}", command.get_program().display()))?))
+    }
+
+    async fn wait(&mut self, env: &Env) -> io::Result<ExitStatus> {
+        loop {
+            if let Some(status) = self.0.try_wait()? {
+                return Ok(status);
+            }
+            env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Drop for Subprocess {
+    fn drop(&mut self) {
+        // Both fail only if the process has already exited.
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+async fn apply(env: &Env, seed: &Path, bootstrap: &str) -> anyhow::Result<()> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["apply", "-b", bootstrap, "--folder"]).arg(seed);
+    command.stdin(Stdio::null()).stdout(Stdio::null());
+
+    let status = Subprocess::spawn(&mut command)?.wait(env).await?;
+    ensure!(status.success(), "--seed {} could not be applied", seed.display());
+    Ok(())
+}
+
+/// Runs `command` with the fixture's addresses, and returns its exit status as a shell would.
+async fn wrap(
+    env: &Env,
+    command: &mut Command,
+    ready: &ReadyLine,
+    mut stop: StopSignals,
+) -> anyhow::Result<ExitCode> {
+    command
+        .env("KELD_BOOTSTRAP_SERVERS", &ready.bootstrap_servers)
+        .env("KAFKA_BOOTSTRAP_SERVERS", &ready.bootstrap_servers)
+        .env("SCHEMA_REGISTRY_URL", &ready.schema_registry_url)
+        .env("KELD_FIXTURE", serde_json::to_string(ready)?);
+    let mut child = Subprocess::spawn(command)?;
+    let id = Pid::from_child(&child.0);
+
+    // The cluster outlives the first signal, because the command may need it to clean up.
+    let forward_signals = async {
+        stop.received().await;
+        kill_process(id, Signal::TERM).ok();
+        stop.insisted(&*env.clock).await;
+    };
+    let status = tokio::select! {
+        status = child.wait(env) => status?,
+        () = forward_signals => bail!("stopped twice, so the command was killed"),
+    };
+    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
+}

@@ -1,0 +1,126 @@
+//! The rules that choose which client requests of a fixture get a fault.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use keld_types::ErrorCode;
+use keld_wire::ApiKey;
+use serde::Deserialize;
+
+/// Each request is compared with every rule, and a spent rule stays to report its hits.
+const RULES_MAX: usize = 10_000;
+
+/// The fields of a `fault` command.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FaultRequest {
+    api: String,
+    client_id: Option<String>,
+    count: Option<u32>,
+    action: ActionName,
+    error: Option<String>,
+    delay_ms: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum ActionName {
+    Error,
+    Delay,
+    Disconnect,
+    DropResponse,
+}
+
+/// What happens to a request that matches a rule.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Action {
+    /// The node does not get the request, and every partition in it fails with this code.
+    Error(ErrorCode),
+    /// The node gets the request late.
+    Delay(Duration),
+    /// The node does not get the request, and the connection closes.
+    Disconnect,
+    /// The node applies the request, and the connection closes in place of the response.
+    DropResponse,
+}
+
+#[derive(Debug)]
+struct Rule {
+    api: ApiKey,
+    client_id: Option<String>,
+    action: Action,
+    remaining: u32,
+    hits: u32,
+}
+
+/// The rules of all nodes, oldest first. A rule's number is its index.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FaultRules(Arc<Mutex<Vec<Rule>>>);
+
+impl FaultRules {
+    /// Adds a rule and returns its number.
+    pub(super) fn add(&self, request: FaultRequest) -> anyhow::Result<usize> {
+        let mut apis = (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_code);
+        let api = apis.find(|api| api.name().eq_ignore_ascii_case(&request.api));
+        let api = api.with_context(|| {
+            format!("unknown API `{}`: use Kafka's name, such as Produce or Fetch", request.api)
+        })?;
+        let action = request.action(api)?;
+        let remaining = request.count.unwrap_or(1);
+        ensure!(remaining > 0, "count must be at least 1");
+
+        let mut rules = self.lock();
+        ensure!(rules.len() < RULES_MAX, "a fixture takes {RULES_MAX} rules; start another");
+        rules.push(Rule { api, client_id: request.client_id, action, remaining, hits: 0 });
+        Ok(rules.len() - 1)
+    }
+
+    /// How many requests the rule has applied to.
+    pub(super) fn hits(&self, number: usize) -> anyhow::Result<u32> {
+        self.lock().get(number).map(|rule| rule.hits).with_context(|| format!("no rule {number}"))
+    }
+
+    /// Ends every rule. Their hits stay readable.
+    pub(super) fn clear(&self) {
+        self.lock().iter_mut().for_each(|rule| rule.remaining = 0);
+    }
+
+    /// Counts a request against the oldest rule that matches it, and returns that rule's action.
+    pub(super) fn hit(&self, api: ApiKey, client_id: Option<&str>) -> Option<Action> {
+        let mut rules = self.lock();
+        let rule = rules.iter_mut().find(|rule| {
+            let is_client = rule.client_id.is_none() || rule.client_id.as_deref() == client_id;
+            rule.remaining > 0 && rule.api == api && is_client
+        })?;
+        rule.remaining -= 1;
+        rule.hits += 1;
+        Some(rule.action)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Rule>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl FaultRequest {
+    fn action(&self, api: ApiKey) -> anyhow::Result<Action> {
+        Ok(match (self.action, &self.error, self.delay_ms) {
+            (ActionName::Error, Some(name), None) => {
+                ensure!(
+                    matches!(api, ApiKey::Produce | ApiKey::OffsetCommit),
+                    "only Produce and OffsetCommit can return an error; use `disconnect`"
+                );
+                let mut codes = ErrorCode::all().filter(|code| !code.is_none());
+                let code = codes.find(|code| code.name() == Some(name.as_str()));
+                Action::Error(code.with_context(|| {
+                    format!("unknown error `{name}`: use Kafka's name, such as NOT_ENOUGH_REPLICAS")
+                })?)
+            }
+            (ActionName::Delay, None, Some(ms)) => Action::Delay(Duration::from_millis(ms.into())),
+            (ActionName::Disconnect, None, None) => Action::Disconnect,
+            (ActionName::DropResponse, None, None) => Action::DropResponse,
+            _ => bail!("only the action `error` needs `error`, and only `delay` needs `delay_ms`"),
+        })
+    }
+}

@@ -1,0 +1,198 @@
+//! `keld dev --fixture` and `keld dev -- COMMAND`: throwaway clusters and their faults.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::{KELD, keld, text};
+
+/// A fixture as a test runner holds it. It ends when this value closes its standard input.
+struct Fixture {
+    child: Child,
+    output: BufReader<ChildStdout>,
+    ready: Value,
+}
+
+impl Fixture {
+    fn start(flags: &[&str]) -> Self {
+        let mut command = Command::new(KELD);
+        command.args(["dev", "--fixture"]).args(flags).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().expect("keld runs");
+        let output = BufReader::new(child.stdout.take().expect("a pipe"));
+
+        let mut fixture = Self { child, output, ready: Value::Null };
+        fixture.ready = fixture.read_line();
+        fixture
+    }
+
+    fn read_line(&mut self) -> Value {
+        let mut line = String::new();
+        self.output.read_line(&mut line).expect("a line");
+        serde_json::from_str(&line).unwrap_or_else(|error| panic!("{line:?}: {error}"))
+    }
+
+    fn send(&mut self, command: &Value) -> Value {
+        writeln!(self.child.stdin.as_mut().expect("a pipe"), "{command}").expect("written");
+        self.read_line()
+    }
+
+    #[track_caller]
+    fn run(&mut self, command: &Value) -> Value {
+        let answer = self.send(command);
+        assert_eq!(answer["ok"], true, "{command}: {answer}");
+        answer
+    }
+
+    fn field(&self, name: &str) -> String {
+        self.ready[name].as_str().expect("a string").to_owned()
+    }
+
+    /// Runs a shell script in which `keld` commands use this fixture.
+    fn shell(&self, script: &str) -> Output {
+        let mut command = Command::new("sh");
+        command.args(["-ec", script, KELD]).stdin(Stdio::null());
+        command.env("KELD_BOOTSTRAP_SERVERS", self.field("bootstrap_servers"));
+        command.output().expect("sh runs")
+    }
+
+    #[track_caller]
+    fn output_of(&self, script: &str) -> String {
+        let output = self.shell(script);
+        assert!(output.status.success(), "{script}: {}", text(&output.stderr));
+        text(&output.stdout)
+    }
+}
+
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        // `wait` closes standard input.
+        self.child.wait().ok();
+    }
+}
+
+#[test]
+fn two_fixtures_run_side_by_side_and_leave_nothing() {
+    let mut first = Fixture::start(&[]);
+    let second = Fixture::start(&[]);
+    assert_eq!(first.ready["version"], 1);
+    for name in ["bootstrap_servers", "schema_registry_url", "http_url", "data_directory"] {
+        assert_ne!(first.field(name), second.field(name));
+    }
+    first.output_of("$0 topic create orders");
+    assert!(!second.output_of("$0 topic list").contains("orders"));
+
+    // A paused node cannot see its standard input close.
+    first.run(&json!({ "command": "pause", "node": 1 }));
+    assert!(Path::new(&first.field("data_directory")).exists());
+    assert!(first.child.wait().expect("an exit status").success());
+    assert!(!Path::new(&first.field("data_directory")).exists());
+    assert!(TcpStream::connect(first.field("bootstrap_servers")).is_err());
+}
+
+#[test]
+fn a_wrapped_command_gets_a_seeded_cluster_and_gives_its_status() {
+    let seed = tempfile::tempdir().expect("a directory");
+    let temporary = tempfile::tempdir().expect("a directory");
+    fs::create_dir(seed.path().join("topics")).expect("created");
+    fs::write(seed.path().join("topics/orders.properties"), "partitions=3\n").expect("written");
+    let wrap = |words: &[&str]| {
+        let mut command = Command::new(KELD);
+        command.args(["dev", "--seed"]).arg(seed.path()).arg("--").args(words);
+        command.env("TMPDIR", temporary.path()).env("KELD_PROFILE", "production");
+        let output = command.stdin(Stdio::null()).output().expect("keld runs");
+        assert_eq!(fs::read_dir(temporary.path()).expect("listed").count(), 0);
+        output
+    };
+
+    let output = wrap(&["sh", "-c", "$0 topic list; echo $SCHEMA_REGISTRY_URL; exit 7", KELD]);
+    let printed = text(&output.stdout);
+    assert_eq!(output.status.code(), Some(7), "{}", text(&output.stderr));
+    assert!(printed.contains("orders") && printed.contains("http://127.0.0.1:"), "{printed}");
+
+    let missing = text(&wrap(&["no-such-program"]).stderr);
+    assert!(missing.contains("cannot run no-such-program"), "{missing}");
+
+    fs::write(seed.path().join("topics/orders.properties"), "partitions=x\n").expect("written");
+    let refused = wrap(&["echo", "ran"]);
+    assert!(!refused.status.success() && refused.stdout.is_empty());
+    assert!(text(&refused.stderr).contains("orders.properties"), "{}", text(&refused.stderr));
+}
+
+#[test]
+fn flags_that_a_fixture_cannot_honour_are_refused() {
+    for (flags, cause) in [
+        (&["--fixture", "--port", "9092"][..], "--port"),
+        (&["--data", "here", "--", "true"], "--data"),
+        (&["--fixture", "--", "true"], "--fixture"),
+        (&["--seed", "here"], "--fixture"),
+        (&["--request-faults", "--", "true"], "--request-faults"),
+        (&["--fixture", "--override", "log.dirs=here"], "log.dirs"),
+    ] {
+        let output = keld(&[&["dev"], flags].concat());
+        assert!(!output.status.success(), "{flags:?}");
+        assert!(text(&output.stderr).contains(cause), "{flags:?}: {}", text(&output.stderr));
+    }
+}
+
+#[test]
+fn a_killed_or_stopped_node_returns_with_its_records() {
+    let mut fixture = Fixture::start(&[]);
+    fixture.output_of("echo first | $0 produce orders");
+    for command in ["kill", "stop"] {
+        fixture.run(&json!({ "command": command, "node": 1 }));
+        assert!(TcpStream::connect(fixture.field("bootstrap_servers")).is_err());
+        fixture.run(&json!({ "command": "start", "node": 1 }));
+        assert_eq!(fixture.output_of("$0 consume orders -o beginning -e"), "first\n");
+    }
+
+    for (command, cause) in [
+        (json!({ "command": "start", "node": 1 }), "node 1 is running"),
+        (json!({ "command": "kill", "node": 2 }), "no node 2"),
+        (json!({ "command": "kill", "nodes": 1 }), "unknown field `nodes`"),
+        (json!({ "command": "clear" }), "--request-faults"),
+    ] {
+        let answer = fixture.send(&command);
+        assert!(answer["error"].as_str().is_some_and(|it| it.contains(cause)), "{answer}");
+    }
+}
+
+#[test]
+fn request_faults_hit_only_the_next_matching_requests() {
+    let mut fixture = Fixture::start(&["--request-faults"]);
+    fixture.output_of("$0 topic create orders -p 1");
+    let fault = |mut fields: Value| {
+        fields["command"] = "fault".into();
+        fields["api"] = "Produce".into();
+        fields
+    };
+
+    let denied = json!({ "action": "error", "error": "INVALID_RECORD", "client_id": "shop" });
+    fixture.run(&fault(denied));
+    fixture.output_of("echo other | $0 produce orders");
+    let refused = fixture.shell("echo refused | $0 produce orders -X client.id=shop");
+    assert!(text(&refused.stderr).contains("INVALID_RECORD"), "{}", text(&refused.stderr));
+
+    let retried = [
+        json!({ "action": "disconnect", "count": 2 }),
+        json!({ "action": "drop-response" }),
+        json!({ "action": "delay", "delay_ms": 1 }),
+    ]
+    .map(|fields| fixture.run(&fault(fields))["rule"].clone());
+    fixture.output_of("echo retried | $0 produce orders -X client.id=shop");
+    let hits = retried.map(|rule| fixture.run(&json!({ "command": "hits", "rule": rule })));
+    assert_eq!(hits.map(|answer| answer["hits"].as_u64()), [Some(2), Some(1), Some(1)]);
+    assert_eq!(fixture.output_of("$0 consume orders -o beginning -e"), "other\nretried\n");
+
+    for fields in [
+        json!({ "action": "error" }),
+        json!({ "action": "error", "error": "NONE" }),
+        json!({ "action": "disconnect", "delay_ms": 5 }),
+        json!({ "action": "disconnect", "topic": "orders" }),
+    ] {
+        assert_eq!(fixture.send(&fault(fields.clone()))["ok"], false, "{fields}");
+    }
+}
