@@ -95,6 +95,9 @@ pub enum InvalidToken {
     /// The JWT is not valid yet: the time in its `nbf` claim is in the future.
     #[error("the token is not valid yet")]
     NotValidYet,
+    /// The `scope` claim is present but blank, and claims are checked strictly.
+    #[error("the token's `scope` claim is empty: request a scope from the provider")]
+    EmptyScope,
     /// The JWT's `iss` claim differs from the expected issuer.
     #[error("the token's issuer is {found:?}, not {expected:?}")]
     Issuer {
@@ -292,7 +295,16 @@ fn check_claims(
         let found = audiences.into_iter().map(str::to_owned).collect();
         return Err(InvalidToken::Audience { found, expected: rules.audiences.clone() });
     }
+    if rules.has_strict_claims && claims.get("scope").is_some_and(has_blank_scope) {
+        return Err(InvalidToken::EmptyScope);
+    }
     Ok(until_ms)
+}
+
+/// Whether a `scope` claim is a blank string or lists one, which Kafka refuses.
+fn has_blank_scope(scopes: &Value) -> bool {
+    let scopes = scopes.as_array().map_or(std::slice::from_ref(scopes), Vec::as_slice);
+    scopes.iter().filter_map(Value::as_str).any(|scope| scope.trim().is_empty())
 }
 
 /// Whether `token` has the claim `name`. The token is not validated.

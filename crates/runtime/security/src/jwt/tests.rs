@@ -91,6 +91,23 @@ fn groups_are_read_from_array_space_separated_or_nested_claims() {
 }
 
 #[test]
+fn only_strict_claims_refuse_an_empty_scope() {
+    let lenient = JwtValidationConfig { has_strict_claims: false, ..rules() };
+    for (scope, is_empty) in [
+        (json!(""), true),
+        (json!(["read", " "]), true),
+        (json!("read"), false),
+        (json!([]), false),
+    ] {
+        let mut claims = claims();
+        claims["scope"] = scope;
+        let error = check_claims(&claims, &rules(), NOW_MS).err();
+        assert_eq!(error, is_empty.then_some(InvalidToken::EmptyScope), "{claims}");
+        assert!(check_claims(&claims, &lenient, NOW_MS).is_ok(), "{claims}");
+    }
+}
+
+#[test]
 fn with_strict_groups_a_string_is_one_group_and_unknown_groups_are_an_error() {
     let claims = json!({ "groups": "Printer Admins", "scope": "read write" });
     assert_eq!(groups(&claims, "groups", true).expect("known"), ["Printer Admins"]);
