@@ -7,4 +7,5 @@ pub(crate) mod error_codes;
 pub(crate) mod fatal_error;
 pub(crate) mod log_rate_limit;
 pub(crate) mod node_context;
+pub(crate) mod request_memory;
 pub(crate) mod topic_metrics;

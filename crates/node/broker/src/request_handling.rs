@@ -4,3 +4,4 @@
 pub(crate) mod apis;
 pub(crate) mod authorization;
 pub(crate) mod dispatch;
+mod expansion;

@@ -1,8 +1,13 @@
-//! Reading request bodies with a size limit.
+//! Reading request bodies with a size limit, within the node's memory budget.
+
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use futures_util::StreamExt as _;
+
+use crate::body_memory::BodyLease;
 
 /// An oversized request body is read and discarded up to this multiple of the size limit, so that
 /// the client receives the error response.
@@ -20,42 +25,59 @@ pub enum BodyError {
     /// The connection ended, or the transfer encoding was invalid, before the end of the body.
     #[error("the request body is truncated: it ended before its declared length")]
     Truncated,
+    /// Other requests hold the memory for bodies.
+    #[error("the node's memory for request bodies (queued.max.request.bytes) is in use: try again")]
+    NoMemory,
 }
 
 impl BodyError {
-    /// The HTTP status of the error response: 413 or 400.
+    /// The HTTP status of the error response: 413, 400 or 503.
     pub fn status(self) -> StatusCode {
         match self {
             Self::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Truncated => StatusCode::BAD_REQUEST,
+            Self::NoMemory => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
 
-/// Reads a body of at most `bytes_max` bytes.
+/// Reads the body of the request `head`. It may have `bytes_max` bytes, and counts towards the
+/// node's memory budget until the handler returns.
 ///
-/// An oversized body is read and discarded. Many clients read the response only after sending the
+/// A refused body is read and discarded. Many clients read the response only after sending the
 /// whole request, and would otherwise see a connection reset instead of the error.
-pub async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, BodyError> {
+pub async fn read_body(head: &Parts, body: Body, bytes_max: usize) -> Result<Vec<u8>, BodyError> {
+    let lease = head.extensions.get::<Arc<BodyLease>>();
     let mut chunks = body.into_data_stream();
-    let (mut bytes, mut length) = (Vec::new(), 0_usize);
+    let mut outcome = Ok(Vec::new());
+    let mut length = 0_usize;
+
     while let Some(chunk) = chunks.next().await {
-        let chunk = match chunk {
-            Ok(chunk) => chunk,
-            Err(_) if length > bytes_max => break,
-            Err(_) => return Err(BodyError::Truncated),
-        };
+        let Ok(chunk) = chunk else { return outcome.and(Err(BodyError::Truncated)) };
         length = length.saturating_add(chunk.len());
+        if length > bytes_max {
+            outcome = Err(BodyError::TooLarge { bytes_max });
+            if let Some(lease) = lease {
+                lease.release();
+            }
+        } else if let Ok(bytes) = &mut outcome {
+            match charge_body(head, chunk.len()) {
+                Ok(()) => bytes.extend_from_slice(&chunk),
+                Err(error) => outcome = Err(error),
+            }
+        }
         if length > bytes_max.saturating_mul(DRAIN_FACTOR) {
             break;
         }
-        if length <= bytes_max {
-            bytes.extend_from_slice(&chunk);
-        } else {
-            bytes = Vec::new();
-        }
     }
-    if length <= bytes_max { Ok(bytes) } else { Err(BodyError::TooLarge { bytes_max }) }
+    outcome
+}
+
+/// Charges the request `head` for `bytes` more, such as its decompressed body, until its handler
+/// returns.
+pub fn charge_body(head: &Parts, bytes: usize) -> Result<(), BodyError> {
+    let lease = head.extensions.get::<Arc<BodyLease>>();
+    if lease.is_none_or(|lease| lease.try_grow(bytes)) { Ok(()) } else { Err(BodyError::NoMemory) }
 }
 
 #[cfg(test)]
@@ -71,7 +93,22 @@ mod tests {
     fn read(chunks: &[Option<&'static str>]) -> Result<Vec<u8>, BodyError> {
         let chunks = chunks.iter().map(|chunk| chunk.ok_or_else(|| io::Error::other("reset")));
         let body = Body::from_stream(stream::iter(chunks.collect::<Vec<_>>()));
-        read_body(body, 4).now_or_never().expect("every chunk is ready")
+        let (head, ()) = axum::http::Request::new(()).into_parts();
+        read_body(&head, body, 4).now_or_never().expect("every chunk is ready")
+    }
+
+    #[test]
+    fn a_decompressed_body_is_charged_until_its_request_ends() {
+        let memory = Arc::<crate::body_memory::BodyMemory>::default();
+        let [first, second] = [(); 2].map(|()| {
+            let (mut head, ()) = axum::http::Request::new(()).into_parts();
+            head.extensions.insert(Arc::new(BodyLease::new(Arc::clone(&memory), 1 << 20)));
+            head
+        });
+        assert_eq!(charge_body(&first, 400_000), Ok(()));
+        assert_eq!(charge_body(&second, 400_000), Err(BodyError::NoMemory));
+        drop(first);
+        assert_eq!(charge_body(&second, 400_000), Ok(()));
     }
 
     #[test]

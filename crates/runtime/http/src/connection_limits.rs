@@ -30,6 +30,8 @@ pub struct ConnectionLimits {
     pub receive_timeout: Duration,
     /// The time for which a client may send no request, or not read a response.
     pub idle_timeout: Option<Duration>,
+    /// The memory budget for the request bodies of all connections together.
+    pub body_memory_bytes: usize,
 }
 
 impl Default for ConnectionLimits {
@@ -40,13 +42,14 @@ impl Default for ConnectionLimits {
             per_address_max: usize::MAX,
             receive_timeout: Duration::from_secs(30),
             idle_timeout: Some(Duration::from_secs(600)),
+            body_memory_bytes: 256 << 20,
         }
     }
 }
 
 impl ConnectionLimits {
     /// The limits that a node's options set for `address`.
-    pub fn of(config: &SocketConfig, address: IpAddr) -> Self {
+    pub fn of(config: &SocketConfig, address: IpAddr, body_memory_bytes: usize) -> Self {
         let count = |limit: i32| usize::try_from(limit).unwrap_or(0).max(CONNECTIONS_MIN);
         let duration = |ms: i64| u64::try_from(ms).ok().map(Duration::from_millis);
         let mut overrides = config.max_connections_per_ip_overrides.iter();
@@ -56,6 +59,7 @@ impl ConnectionLimits {
             per_address_max: count(own.map_or(config.max_connections_per_ip, |(_, limit)| *limit)),
             receive_timeout: duration(config.receive_timeout_ms.into()).unwrap_or_default(),
             idle_timeout: duration(config.connections_max_idle_ms),
+            body_memory_bytes,
         }
     }
 }

@@ -5,6 +5,7 @@
 
 pub mod access;
 mod body;
+mod body_memory;
 mod connection_info;
 mod connection_limits;
 mod dry_run;
@@ -15,7 +16,7 @@ mod responses;
 mod serve;
 mod url;
 
-pub use body::{BodyError, read_body};
+pub use body::{BodyError, charge_body, read_body};
 pub use connection_info::Peer;
 pub use connection_limits::ConnectionLimits;
 pub use dry_run::{DRY_RUN_UNSUPPORTED, InvalidDryRunFlag, is_dry_run, is_dry_run_flag};

@@ -1,5 +1,5 @@
-//! Tells a connection's [`Activity`] when its requests begin and end, and times out a request body
-//! that stops arriving.
+//! Tells a connection's [`Activity`] when its requests begin and end, times out a request body
+//! that stops arriving, and gives each request its lease on the memory for bodies.
 
 use std::io;
 use std::pin::Pin;
@@ -14,6 +14,7 @@ use axum::response::Response;
 use hyper::body::{Frame, SizeHint};
 use keld_env::{BoxFuture, Clock};
 
+use crate::body_memory::{BodyLease, BodyMemory};
 use crate::connection_info::Peer;
 use crate::connection_limits::Activity;
 
@@ -24,8 +25,8 @@ type PolledFrame = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
 /// Middleware that counts a request as in progress until its response body is dropped.
 pub(crate) async fn track(
-    State(clock): State<Arc<dyn Clock>>,
-    request: Request,
+    State((clock, memory)): State<(Arc<dyn Clock>, Arc<BodyMemory>)>,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let peer = request.extensions().get::<ConnectInfo<Peer>>();
@@ -33,12 +34,16 @@ pub(crate) async fn track(
         return next.run(request).await;
     };
 
+    let lease = Arc::new(BodyLease::new(memory, activity.limits.body_memory_bytes));
+    request.extensions_mut().insert(Arc::clone(&lease));
+
     let timeout = activity.limits.receive_timeout;
     activity.begin_request();
     let in_progress = InProgress { activity, clock: Arc::clone(&clock) };
     let request =
         request.map(|body| Body::new(RequestBody { body, clock, timeout, timer: None, bytes: 0 }));
     let response = next.run(request).await;
+    lease.release();
     response.map(|body| Body::new(ResponseBody { body, _in_progress: in_progress }))
 }
 

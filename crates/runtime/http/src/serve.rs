@@ -95,7 +95,8 @@ pub async fn serve_on_node(
             security: security.clone(),
         };
         let routes = routes.clone().layer(Extension(scheme));
-        let routes = routes.layer(from_fn_with_state(Arc::clone(&env.clock), track));
+        let shared = (Arc::clone(&env.clock), Arc::clone(&security.body_memory));
+        let routes = routes.layer(from_fn_with_state(shared, track));
         let routes = routes.into_make_service_with_connect_info::<Peer>();
         let serving = async move {
             if let Err(error) = axum::serve(listener, routes).await {

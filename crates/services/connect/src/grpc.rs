@@ -5,6 +5,7 @@
 //! ```
 
 use axum::body::Body;
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::{BodyExt as _, Full};
@@ -24,11 +25,7 @@ pub(crate) fn is_call(headers: &HeaderMap) -> bool {
 }
 
 /// Extracts and decompresses the single message in the body of a unary gRPC call.
-pub(crate) fn message(
-    headers: &HeaderMap,
-    body: &[u8],
-    bytes_max: usize,
-) -> Result<Vec<u8>, BodyError> {
+pub(crate) fn message(head: &Parts, body: &[u8], bytes_max: usize) -> Result<Vec<u8>, BodyError> {
     let rejected = |status, reason: &str| BodyError(status, reason.to_owned());
     let wrong =
         || rejected(StatusCode::BAD_REQUEST, "the call must contain exactly one complete message");
@@ -37,9 +34,9 @@ pub(crate) fn message(
     if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
         return Err(wrong());
     }
-    match (is_compressed, headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
+    match (is_compressed, head.headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
         (0, _) => Ok(message.to_vec()),
-        (1, Some(b"gzip")) => unpacked(message, bytes_max),
+        (1, Some(b"gzip")) => unpacked(head, message, bytes_max),
         _ => {
             let text = "unsupported grpc-encoding: use gzip or identity";
             Err(rejected(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))

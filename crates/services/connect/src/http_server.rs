@@ -119,7 +119,7 @@ impl RequestGuard {
 
     /// Checks a request's origin, method and credentials, and reads its decompressed body. The
     /// error is the response to send.
-    pub(crate) async fn read(&self, request: Request) -> Result<(HeaderMap, Vec<u8>), Response> {
+    pub(crate) async fn read(&self, request: Request) -> Result<(Parts, Vec<u8>), Response> {
         let (head, body) = request.into_parts();
         self.admit(&head).await?;
         // Wait before the body is buffered.
@@ -127,18 +127,18 @@ impl RequestGuard {
         // The semaphore is never closed.
         let reading = self.bodies.acquire().await;
         let clock = &*self.ctx.place.env.clock;
-        let read = read_body(body, self.bytes_max);
+        let read = read_body(&head, body, self.bytes_max);
         let read = timer::until(clock, clock.monotonic() + BODY_TIMEOUT, read).await;
         drop(reading);
         let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
         let body = read.map_err(late)?.map_err(|error| match error {
             keld_http::BodyError::TooLarge { bytes_max } => too_long(bytes_max),
-            keld_http::BodyError::Truncated => BodyError(error.status(), error.to_string()),
+            _ => BodyError(error.status(), error.to_string()),
         })?;
         let packing = head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes);
         let body = match packing {
             None | Some(b"identity" | b"") => body,
-            Some(b"gzip") => unpacked(&body, self.bytes_max)?,
+            Some(b"gzip") => unpacked(&head, &body, self.bytes_max)?,
             Some(_) => {
                 let text = "unsupported Content-Encoding: use gzip or identity";
                 return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
@@ -147,7 +147,7 @@ impl RequestGuard {
         if body.len() > TURN_BYTES {
             self.ctx.writer.turn().await;
         }
-        Ok((head.headers, body))
+        Ok((head, body))
     }
 
     /// Adds CORS headers to `response` if the source's settings allow the request's `origin`.
@@ -177,14 +177,25 @@ fn too_long(bytes_max: usize) -> BodyError {
     BodyError(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
-/// Decompresses gzip data. Fails if the result would exceed `bytes_max` bytes.
-pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, BodyError> {
+/// Decompresses gzip data. Fails if the result would exceed `bytes_max` bytes, or the memory that
+/// is left for the request `head`.
+pub(crate) fn unpacked(
+    head: &Parts,
+    packed: &[u8],
+    bytes_max: usize,
+) -> Result<Vec<u8>, BodyError> {
     let mut unpacked = Vec::new();
     let most = bytes_max as u64 + 1;
     let read = MultiGzDecoder::new(packed).take(most).read_to_end(&mut unpacked);
     let wrong = |_| BodyError(StatusCode::BAD_REQUEST, "the body is not valid gzip".to_owned());
     read.map_err(wrong)?;
-    if unpacked.len() > bytes_max { Err(too_long(bytes_max)) } else { Ok(unpacked) }
+    if unpacked.len() > bytes_max {
+        return Err(too_long(bytes_max));
+    }
+
+    keld_http::charge_body(head, unpacked.len())
+        .map_err(|error| BodyError(error.status(), error.to_string()))?;
+    Ok(unpacked)
 }
 
 fn is_named(options: &Options, origin: &HeaderValue) -> bool {

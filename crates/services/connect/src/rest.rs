@@ -140,8 +140,11 @@ fn requester(caller: &Identity) -> Requester {
 /// Reads the body of a Connect REST request. Fails if a request that changes something asks for a
 /// dry run, which is not supported.
 async fn checked_body(head: &Parts, handler: Handler, body: Body) -> Result<Vec<u8>, RestError> {
-    let body = read_body(body, BODY_BYTES_MAX).await;
-    let body = body.map_err(|error| RestError::invalid(error.to_string()))?;
+    let body = read_body(head, body, BODY_BYTES_MAX).await;
+    let body = body.map_err(|error| match error {
+        keld_http::BodyError::NoMemory => RestError(error.status(), error.to_string()),
+        _ => RestError::invalid(error.to_string()),
+    })?;
     let is_read_only = head.method == Method::GET || handler == Handler::Validate;
     let query = head.uri.query().unwrap_or_default();
     if !is_read_only

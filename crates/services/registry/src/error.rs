@@ -60,6 +60,8 @@ pub enum RegistryErrorKind {
     TooLarge,
     /// The request body exceeds the size limit.
     BodyTooLarge,
+    /// The node has no memory for the request body at the moment.
+    Overloaded,
     /// The schema's data contract rule set is invalid.
     InvalidRules,
     /// The schema context cannot be deleted, because it still has subjects.
@@ -81,6 +83,7 @@ impl RegistryErrorKind {
             Self::TooManyAttempts => 429,
             Self::NoSuchPath => 404,
             Self::BodyTooLarge => 413,
+            Self::Overloaded => 503,
             Self::NoSubject => 40401,
             Self::NoVersion => 40402,
             Self::NoSchema => 40403,

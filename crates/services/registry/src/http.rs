@@ -128,7 +128,7 @@ async fn read(head: &Parts, path: Vec<String>, body: Body) -> Result<ApiRequest,
             })
             .or_insert(value);
     }
-    let body = read_body(body).await?;
+    let body = read_body(head, body).await?;
     let is_read_only =
         head.method == Method::GET || path.first().is_some_and(|first| first == "compatibility");
     let invalid = |message: String| RegistryError::new(RegistryErrorKind::BadRequest, message);
@@ -141,12 +141,13 @@ async fn read(head: &Parts, path: Vec<String>, body: Body) -> Result<ApiRequest,
     Ok(ApiRequest { method: head.method.to_string(), path, query, body })
 }
 
-async fn read_body(body: Body) -> Result<Vec<u8>, RegistryError> {
-    keld_http::read_body(body, BODY_BYTES_MAX).await.map_err(|error| match error {
+async fn read_body(head: &Parts, body: Body) -> Result<Vec<u8>, RegistryError> {
+    keld_http::read_body(head, body, BODY_BYTES_MAX).await.map_err(|error| match error {
         BodyError::TooLarge { bytes_max } => {
             let message = format!("the request body exceeds the limit of {bytes_max} bytes");
             RegistryError::new(RegistryErrorKind::BodyTooLarge, message)
         }
+        BodyError::NoMemory => RegistryError::new(RegistryErrorKind::Overloaded, error.to_string()),
         BodyError::Truncated => {
             RegistryError::new(RegistryErrorKind::BadRequest, "the request body is truncated")
         }

@@ -60,7 +60,7 @@ pub(crate) async fn read_params(
         }
         return Ok(params);
     }
-    let bytes = read_body(body, BODY_BYTES_MAX).await;
+    let bytes = read_body(head, body, BODY_BYTES_MAX).await;
     let bytes = bytes.map_err(|error| HttpError::new(error.status(), error.to_string()))?;
     let mut params = match serde_json::from_slice(&bytes) {
         Ok(Value::Object(params)) => params,

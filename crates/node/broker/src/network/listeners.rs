@@ -2,10 +2,11 @@
 //! peers, and later to clients.
 
 use crate::common::node_context::NodeContext;
+use crate::common::request_memory::request_memory;
 use crate::security::audit::AuditLog;
 use crate::security::authentication::authenticators;
 use keld_config::{Listener, NodeConfig, NodeSecurityConfig};
-use keld_env::{Address, Tuning, memory_bytes};
+use keld_env::{Address, Tuning};
 use keld_net::{
     BoundListener, Limits, ListenerLimits, ListenerSpec, RequestHandler, Server, ServerStats,
 };
@@ -29,12 +30,6 @@ pub(crate) struct Listeners {
     /// auditing is disabled.
     audit: Option<Arc<AuditLog>>,
 }
-
-/// The system's memory size is divided by this number to get the default memory budget for
-/// requests, which is therefore a quarter.
-const REQUEST_MEMORY_PART: u64 = 4;
-/// The request memory budget if the system's memory size is unknown.
-const REQUEST_MEMORY_DEFAULT: u64 = 256 << 20;
 
 impl Listeners {
     pub(crate) fn new(node_context: Arc<NodeContext>, audit: Option<Arc<AuditLog>>) -> Self {
@@ -157,16 +152,6 @@ impl Listeners {
             server.stop(grace).await;
         }
     }
-}
-
-/// The memory budget for the requests of all connections.
-fn request_memory(node_context: &NodeContext, config: &NodeConfig) -> usize {
-    let bytes = u64::try_from(config.socket.queued_max_request_bytes).ok().filter(|max| *max > 0);
-    let bytes = bytes.unwrap_or_else(|| {
-        let all = memory_bytes(&*node_context.env.disk);
-        all.map_or(REQUEST_MEMORY_DEFAULT, |all| all / REQUEST_MEMORY_PART)
-    });
-    usize::try_from(bytes).unwrap_or(usize::MAX / 2)
 }
 
 fn specs(config: &NodeConfig) -> Vec<ListenerSpec> {

@@ -2,6 +2,7 @@
 
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
+use crate::common::request_memory::request_memory;
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use keld_config::SaslOptions;
@@ -19,7 +20,7 @@ use keld_security::sasl::Mechanism;
 use keld_security::sasl::scram::{ScramCredential, ScramHash};
 use keld_types::Principal;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The SASL mechanisms whose users can authenticate with HTTP Basic.
 const PASSWORD_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -34,6 +35,8 @@ pub(crate) struct HttpBackend {
     authorizer: Option<Arc<Authorizer>>,
     audit: Option<Arc<AuditLog>>,
     failure_log: LogRateLimiter,
+    /// The memory budget for request bodies, which is fixed at the first connection.
+    body_memory_bytes: OnceLock<usize>,
 }
 
 impl HttpBackend {
@@ -44,7 +47,14 @@ impl HttpBackend {
     ) -> Self {
         let mapping = MappingRules::parse(&node_context.config().http_access.mapping_rules);
         let mapping = mapping.map_err(|error| AuthenticationError(error.to_string()));
-        Self { node_context, mapping, authorizer, audit, failure_log: LogRateLimiter::default() }
+        Self {
+            node_context,
+            mapping,
+            authorizer,
+            audit,
+            failure_log: LogRateLimiter::default(),
+            body_memory_bytes: OnceLock::new(),
+        }
     }
 
     fn scram_password(&self, hash: ScramHash, user: &str) -> Option<StoredPassword> {
@@ -152,7 +162,9 @@ impl SecurityBackend for HttpBackend {
     }
 
     fn connection_limits(&self, address: IpAddr) -> ConnectionLimits {
-        ConnectionLimits::of(&self.node_context.config().socket, address)
+        let config = self.node_context.config();
+        let budget = || request_memory(&self.node_context, &config);
+        ConnectionLimits::of(&config.socket, address, *self.body_memory_bytes.get_or_init(budget))
     }
 }
 

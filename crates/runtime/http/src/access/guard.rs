@@ -19,6 +19,7 @@ use super::node_security_interface::{
 use super::origin::OriginPolicy;
 use super::rejection::Rejection;
 use super::route_table::{Rule, on_cluster, on_topic};
+use crate::body_memory::BodyMemory;
 use crate::connection_info::Peer;
 use crate::connection_limits::{ConnectionLimits, ConnectionTable};
 
@@ -29,6 +30,7 @@ pub struct HttpSecurity {
     hosts: Arc<[String]>,
     controlled: Arc<[Endpoint]>,
     pub(crate) connections: Arc<ConnectionTable>,
+    pub(crate) body_memory: Arc<BodyMemory>,
 }
 
 impl HttpSecurity {
@@ -47,6 +49,7 @@ impl HttpSecurity {
             hosts: hosts.into(),
             controlled: controlled.into(),
             connections: Arc::default(),
+            body_memory: Arc::default(),
         }
     }
 

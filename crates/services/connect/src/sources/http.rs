@@ -61,11 +61,11 @@ fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Stri
 }
 
 async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
-    let (headers, body) = match guard.read(request).await {
+    let (head, body) = match guard.read(request).await {
         Ok(read) => read,
         Err(response) => return response,
     };
-    let values = match values(&headers, &body) {
+    let values = match values(&head.headers, &body) {
         Ok(values) => values,
         Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
     };

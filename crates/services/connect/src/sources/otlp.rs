@@ -100,9 +100,9 @@ async fn export(
         let text = "only logs are accepted: use /v1/logs or the gRPC LogsService";
         return Err(refusal(StatusCode::NOT_FOUND, text));
     }
-    let (headers, mut body) = guard.read(request).await?;
+    let (head, mut body) = guard.read(request).await?;
     if is_call {
-        body = grpc::message(&headers, &body, guard.bytes_max())?;
+        body = grpc::message(&head, &body, guard.bytes_max())?;
     }
     let ctx = guard.ctx();
     let now_ns = ctx.now_ns();

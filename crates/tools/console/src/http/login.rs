@@ -79,14 +79,14 @@ pub(super) async fn serve(
 ) -> Result<Response, HttpError> {
     match step {
         LoginStep::Describe => describe(console, head).await,
-        LoginStep::Password => log_in(console, head, parse(body).await?).await,
+        LoginStep::Password => log_in(console, head, parse(head, body).await?).await,
         LoginStep::StartSingleSignOn => start_sso(console, head).await,
-        LoginStep::FinishSingleSignOn => finish_sso(console, head, parse(body).await?).await,
+        LoginStep::FinishSingleSignOn => finish_sso(console, head, parse(head, body).await?).await,
     }
 }
 
-async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, HttpError> {
-    let bytes = read_body(body, BODY_BYTES_MAX).await;
+async fn parse<T: DeserializeOwned>(head: &Parts, body: Body) -> Result<T, HttpError> {
+    let bytes = read_body(head, body, BODY_BYTES_MAX).await;
     let bytes = bytes.map_err(|error| HttpError::new(error.status(), error.to_string()))?;
     serde_json::from_slice(&bytes)
         .map_err(|error| HttpError::bad_request(format!("invalid request body: {error}")))

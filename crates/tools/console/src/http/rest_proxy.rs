@@ -46,7 +46,7 @@ async fn handle(
 ) -> Result<Response, HttpError> {
     let runtime = console.runtime()?;
     let session = console.admit(&console.rest_guard, &head, route.rule()).await?;
-    let body = read_body(body, BODY_BYTES_MAX).await;
+    let body = read_body(&head, body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| HttpError::new(error.status(), error.to_string()))?;
     let caller = Caller {
         client: session.brokers.client("keld-rest", session.identity.host()),

@@ -1,6 +1,7 @@
 //! Authentication, ACLs and the audit log of the HTTP endpoints.
 
 mod callers;
+mod capped_node;
 mod connection_limits;
 mod node;
 mod route_permissions;
