@@ -33,6 +33,9 @@ tls:
   secret: ""
   # Client certificate authentication (mTLS): none, requested or required.
   clientAuth: none
+  # Applies `clientAuth` to SASL_SSL listeners too, so that a client needs a certificate as well as
+  # a password. Otherwise those listeners ask only for the password.
+  clientAuthWithUsers: false
 
 # SASL users and passwords.
 users:
@@ -44,6 +47,19 @@ users:
   # port 9093 can change the cluster. Set it at installation: changing it needs a restart of all pods
   # at once. With `tls.secret`, the controllers always require a certificate.
   authenticateControllers: false
+
+# The console, the REST proxy, metrics and health checks, on port 9464.
+console:
+  # Serves them over HTTPS with the certificate of `tls.secret`, and no longer over HTTP.
+  https: false
+  # A Secret with client-secret, for single sign-on. Set the other keld.console.oidc.* options in
+  # `config`.
+  oidcSecret: ""
+
+# The bucket of tiered storage. Set keld.remote.location in `config`.
+objectStore:
+  # A Secret with secret-access-key, and for S3 and Azure access-key-id. session-token is optional.
+  secret: ""
 
 # A NetworkPolicy that opens the controller port only to this cluster's pods, and every other port to
 # all. Policies add up, so leave it off if one of your own already selects these pods.

@@ -113,9 +113,17 @@ inter.broker.listener.name=INTERNAL
 controller.listener.names=CONTROLLER
 controller.quorum.voters={{ include "keld.voters" . }}
 log.dirs=/var/lib/kafka/data/records
+{{- $https := (default dict .Values.console).https }}
+{{- if $https }}
+{{- $_ := required "console.https needs tls.secret" .Values.tls.secret }}
+keld.http.listeners=https://0.0.0.0:9464
+{{- /* The kubelet's probes have no certificate. */}}
+listener.name.https.ssl.client.auth={{ .Values.tls.clientAuth | replace "required" "requested" }}
+{{- else }}
 keld.http.listeners=0.0.0.0:9464
+{{- end }}
 {{- /* With client certificates and no users, a scraper has no way to authenticate over plain HTTP. */}}
-{{- if and .Values.tls.secret (ne .Values.tls.clientAuth "none") (not .Values.users.secret) }}
+{{- if and .Values.tls.secret (ne .Values.tls.clientAuth "none") (not .Values.users.secret) (not $https) }}
 keld.http.access.control=registry,connect,sources
 {{- else }}
 keld.http.access.control=all
@@ -134,6 +142,18 @@ ssl.truststore.type=PEM
 ssl.truststore.location=/etc/kafka/tls
 ssl.client.auth={{ .Values.tls.clientAuth }}
 listener.name.controller.ssl.client.auth=required
+{{- end }}
+{{- /* As in Kafka, a SASL_SSL listener ignores ssl.client.auth without its prefix. */}}
+{{- if .Values.tls.clientAuthWithUsers }}
+{{- if or (not .Values.tls.secret) (eq .Values.tls.clientAuth "none") }}
+{{- fail "tls.clientAuthWithUsers needs tls.secret, and tls.clientAuth set to requested or required" }}
+{{- end }}
+{{- if eq $internal "SASL_SSL" }}
+listener.name.internal.ssl.client.auth={{ .Values.tls.clientAuth }}
+{{- end }}
+{{- if and .Values.listeners.external.enabled (eq $external "SASL_SSL") }}
+listener.name.external.ssl.client.auth={{ .Values.tls.clientAuth }}
+{{- end }}
 {{- end }}
 {{- if .Values.users.secret }}
 sasl.enabled.mechanisms=SCRAM-SHA-512

@@ -1,3 +1,5 @@
+{{- /* `helm template` does not print the notes, so its users get the warnings as comments. */ -}}
+{{ include "keld.warnings" . | replace "WARNING" "# WARNING" }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -2,6 +2,7 @@
 {{- $name := include "keld.name" . -}}
 {{- $external := .Values.listeners.external -}}
 {{- $port := int .Values.listeners.internal.port -}}
+{{- $https := (default dict .Values.console).https -}}
 {{- $sets := list (dict "name" $name "roles" "broker,controller" "prefix" "" "replicas" (int .Values.nodes)) -}}
 {{- if .Values.brokers -}}
 {{- $brokers := dict "name" (printf "%s-broker" $name) "roles" "broker" "prefix" "10" "replicas" (int .Values.brokers) -}}
@@ -121,6 +122,32 @@ spec:
                   name: {{ . }}
                   key: client-passwords
             {{- end }}
+            {{- with (default dict $top.Values.console).oidcSecret }}
+            - name: KAFKA_KELD_CONSOLE_OIDC_CLIENT_SECRET
+              valueFrom:
+                secretKeyRef:
+                  name: {{ . }}
+                  key: client-secret
+            {{- end }}
+            {{- with (default dict $top.Values.objectStore).secret }}
+            - name: KAFKA_KELD_REMOTE_ACCESS_KEY_ID
+              valueFrom:
+                secretKeyRef:
+                  name: {{ . }}
+                  key: access-key-id
+                  optional: true
+            - name: KAFKA_KELD_REMOTE_SECRET_ACCESS_KEY
+              valueFrom:
+                secretKeyRef:
+                  name: {{ . }}
+                  key: secret-access-key
+            - name: KAFKA_KELD_REMOTE_SESSION_TOKEN
+              valueFrom:
+                secretKeyRef:
+                  name: {{ . }}
+                  key: session-token
+                  optional: true
+            {{- end }}
           ports:
             - name: kafka
               containerPort: {{ $port }}
@@ -139,12 +166,18 @@ spec:
             httpGet:
               path: /health/live
               port: http
+              {{- if $https }}
+              scheme: HTTPS
+              {{- end }}
             periodSeconds: 2
             failureThreshold: 450
           livenessProbe:
             httpGet:
               path: /health/live
               port: http
+              {{- if $https }}
+              scheme: HTTPS
+              {{- end }}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
@@ -152,6 +185,9 @@ spec:
             httpGet:
               path: /health/ready
               port: http
+              {{- if $https }}
+              scheme: HTTPS
+              {{- end }}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

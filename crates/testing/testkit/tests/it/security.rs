@@ -4,6 +4,7 @@
 mod bad_handshakes;
 mod certificate_files;
 mod certificate_lifecycle;
+mod chart;
 mod cluster;
 mod console;
 mod console_forms;
