@@ -1,5 +1,6 @@
 //! Authentication, ACLs and the audit log of the HTTP endpoints.
 
+mod caller_matrix;
 mod callers;
 mod capped_node;
 mod connection_limits;

@@ -16,10 +16,12 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const SECRET: &str = "salary";
 
 /// The test node's SASL/PLAIN users. `admin` is a super user, and the others start without ACLs.
-const USERS: [&str; 12] = [
+const USERS: [&str; 14] = [
     "admin",
     "anna",
     "stranger",
+    "tenant",
+    "operator",
     "topic-DESCRIBE",
     "topic-WRITE",
     "topic-DELETE",

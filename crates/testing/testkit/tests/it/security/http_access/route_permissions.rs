@@ -28,12 +28,12 @@ enum Exposure {
 
 /// A test request to one HTTP route, with the responses expected for authorized and unauthorized
 /// users.
-struct Case<'a> {
-    name: String,
+pub(super) struct Case<'a> {
+    pub(super) name: String,
     address: &'a str,
-    route: Route,
-    path: String,
-    body: String,
+    pub(super) route: Route,
+    pub(super) path: String,
+    pub(super) body: String,
     exposure: Exposure,
     /// The HTTP status that an authorized user must get. `None` accepts any 2xx status.
     status: Option<u16>,
@@ -62,7 +62,7 @@ fn every_route_admits_only_callers_with_permission() {
 
 /// Creates the resources that the test's HTTP requests refer to. Grants each test user the single
 /// ACL in its name, such as `topic-WRITE`.
-fn prepare(node: &HttpNode) {
+pub(super) fn prepare(node: &HttpNode) {
     node.create_examples();
     node.allow("stranger", "All", &["--topic", "other", "--group", "other"]);
     for (kind, resource, operations) in [
@@ -98,12 +98,12 @@ fn matrix_file() -> String {
 }
 
 /// Splits `line` at spaces into `COUNT` columns. The last column takes the rest of the line.
-fn columns<const COUNT: usize>(line: &str) -> [&str; COUNT] {
+pub(super) fn columns<const COUNT: usize>(line: &str) -> [&str; COUNT] {
     let mut columns = line.splitn(COUNT, ' ');
     [(); COUNT].map(|()| columns.next().unwrap_or_default())
 }
 
-fn address<'a>(node: &'a HttpNode, service: &str) -> &'a str {
+pub(super) fn address<'a>(node: &'a HttpNode, service: &str) -> &'a str {
     match service {
         "registry" => &node.registry,
         "connect" => &node.connect,
@@ -113,7 +113,7 @@ fn address<'a>(node: &'a HttpNode, service: &str) -> &'a str {
     }
 }
 
-fn cases(node: &HttpNode) -> Vec<Case<'_>> {
+pub(super) fn cases(node: &HttpNode) -> Vec<Case<'_>> {
     // A source has one handler behind one check, whatever the path.
     let source = |path| {
         let rule = Rule::Resource(AclOperation::Write);
