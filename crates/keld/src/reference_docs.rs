@@ -1,9 +1,11 @@
-//! Tests that generate reference pages from the binary's own definitions.
+//! Tests that generate reference pages from the binary's own definitions, and check the manual
+//! against them.
 //!
-//! Each fails if its page is stale, and rewrites the page if `UPDATE_EXPECT=1` is set.
+//! A generator fails if its page is stale, and rewrites the page if `UPDATE_EXPECT=1` is set.
 
 mod commands;
 mod connectors;
+mod manual_names;
 
 /// Escapes text for a Markdown paragraph or table cell, and puts it on one line.
 fn escape(text: &str) -> String {
