@@ -39,6 +39,33 @@ pub enum RemoteCredentials {
     WebIdentity,
     /// The node gets its S3 credentials from the IAM role of the EC2 instance that it runs on.
     InstanceRole,
+    /// The node gets its S3 credentials from the agent of Amazon ECS or of EKS Pod Identity.
+    Container,
+    /// The node uses the first S3 credentials that its environment offers: access keys, a web
+    /// identity, a container's role or the instance's role.
+    DefaultChain,
+    /// The node uses its workload identity on Google Cloud or Azure.
+    WorkloadIdentity,
+    /// The node uses the managed identity of the Azure machine that it runs on.
+    ManagedIdentity,
+    /// The node's secret is a shared access signature (SAS) of Azure instead of an account key.
+    Sas,
+}
+
+impl RemoteCredentials {
+    /// Whether `backend` can use credentials from this source.
+    fn suits(self, backend: &RemoteBackend) -> bool {
+        match self {
+            Self::Static => true,
+            Self::WebIdentity | Self::InstanceRole | Self::Container | Self::DefaultChain => {
+                matches!(backend, RemoteBackend::S3(_))
+            }
+            Self::WorkloadIdentity => {
+                matches!(backend, RemoteBackend::Gcs(_) | RemoteBackend::Azure(_))
+            }
+            Self::ManagedIdentity | Self::Sas => matches!(backend, RemoteBackend::Azure(_)),
+        }
+    }
 }
 
 /// The `keld.remote.s3.*` options, which shape the requests to S3.
@@ -88,8 +115,8 @@ pub struct RemoteStoreOptions {
     pub region: Option<String>,
     /// `keld.remote.credentials`: the source of the credentials.
     pub credentials: RemoteCredentials,
-    /// `keld.remote.credentials.endpoint`: the URL of the AWS token service or instance metadata
-    /// service that issues temporary credentials, if it is not Amazon's standard one.
+    /// `keld.remote.credentials.endpoint`: the URL of the token service or metadata service that
+    /// issues temporary credentials, if it is not the cloud provider's standard one.
     pub credentials_endpoint: Option<String>,
     /// `keld.remote.credentials.file`: a file that holds the object store's access keys.
     pub credentials_file: Option<PathBuf>,
@@ -132,6 +159,11 @@ impl RemoteStoreOptions {
             credentials: match parsed.text("keld.remote.credentials") {
                 "web-identity" => RemoteCredentials::WebIdentity,
                 "instance-role" => RemoteCredentials::InstanceRole,
+                "container" => RemoteCredentials::Container,
+                "default-chain" => RemoteCredentials::DefaultChain,
+                "workload-identity" => RemoteCredentials::WorkloadIdentity,
+                "managed-identity" => RemoteCredentials::ManagedIdentity,
+                "sas" => RemoteCredentials::Sas,
                 _ => RemoteCredentials::Static,
             },
             credentials_endpoint: text("keld.remote.credentials.endpoint"),
@@ -181,12 +213,13 @@ impl RemoteStoreOptions {
         let is_s3 = matches!(self.backend, RemoteBackend::S3(_));
         let is_azure = matches!(self.backend, RemoteBackend::Azure(_));
         let is_cloud = !matches!(self.backend, RemoteBackend::Directory(_));
-        let is_static = self.credentials == RemoteCredentials::Static;
+        let is_static =
+            matches!(self.credentials, RemoteCredentials::Static | RemoteCredentials::Sas);
         let has_file = self.credentials_file.is_some();
         let has_secret = self.secret_key.is_some();
         let uses_key_id = is_azure || (is_s3 && has_secret);
         for (name, is_set, is_used) in [
-            ("credentials", !is_static, is_s3),
+            ("credentials", true, self.credentials.suits(&self.backend)),
             ("endpoint", self.endpoint.is_some(), is_cloud),
             ("region", self.region.is_some(), is_s3),
             ("s3.checksum.enable", self.s3.sends_checksums, is_s3),
@@ -205,7 +238,11 @@ impl RemoteStoreOptions {
             }
             let reason = match name {
                 "credentials.file" if has_secret => "keld.remote.secret.access.key is set too",
-                "credentials.endpoint" => "keld.remote.credentials is static",
+                "credentials" => "that source of credentials is for another kind of store",
+                "credentials.endpoint" => "keld.remote.credentials is static or sas",
+                "credentials.file" | "secret.access.key" if !is_static => {
+                    "keld.remote.credentials selects a role"
+                }
                 "access.key.id" | "session.token" if is_s3 => {
                     "keld.remote.secret.access.key is not set"
                 }

@@ -1,7 +1,7 @@
 //! The configuration of a store, and the choice of its backend.
 //!
-//! Every cloud backend gets explicit credentials. Without them, the library would fall back to the
-//! cloud's instance metadata service, which only [`AwsRole::Instance`] may use.
+//! Every cloud backend gets one explicit source of credentials. Without it, the library would fall
+//! back to the cloud's instance metadata service, which only a configuration may choose.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,13 +10,14 @@ use std::time::Duration;
 use keld_config::{S3RequestOptions, Secret, SslOptions};
 use keld_env::Env;
 use keld_transport::https::{HttpClient, RequestLimits, parse_url};
+use object_store::ClientOptions;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, RetryConfig};
 
+use crate::cloud_identities::{AzureIdentity, CredentialService, no_retries};
 use crate::error::{StoreError, reason};
 use crate::http_client::StoreHttp;
 use crate::object_store_crate_adapter::{Adapter, Deadline};
@@ -81,6 +82,26 @@ pub enum Backend {
         /// The content of a service account's JSON key file.
         service_account_key: Secret,
     },
+    /// Google Cloud Storage with the identity of the workload.
+    GcsIdentity {
+        /// The bucket name.
+        bucket: String,
+        /// The URL of the storage server, or `None` for Google's own endpoint.
+        endpoint: Option<String>,
+        /// The URL of the metadata server, or `None` for Google's standard address.
+        metadata_endpoint: Option<String>,
+    },
+    /// Azure Blob Storage without the account key.
+    AzureIdentity {
+        /// The name of the Azure storage account.
+        account: String,
+        /// The name of the Azure Blob Storage container.
+        container: String,
+        /// The URL of the storage account, or `None` for Azure's own endpoint.
+        endpoint: Option<String>,
+        /// The source of the credentials.
+        identity: AzureIdentity,
+    },
     /// Azure Blob Storage.
     Azure {
         /// The name of the Azure storage account.
@@ -107,6 +128,13 @@ pub enum AwsRole {
         /// The URL of the Security Token Service, or `None` for the region's.
         sts_endpoint: Option<String>,
     },
+    /// The role of an ECS task, or of a pod with EKS Pod Identity.
+    Container {
+        /// The whole URL at which the agent serves the credentials.
+        url: String,
+        /// The path of the token that the agent demands. It is read again at each renewal.
+        token_file: Option<String>,
+    },
     /// The role of the EC2 instance, through version 2 of the instance metadata service.
     Instance {
         /// The URL of the metadata service, or `None` for Amazon's standard address.
@@ -120,8 +148,10 @@ impl Backend {
         match self {
             Self::Directory(root) => root.display().to_string(),
             Self::S3 { bucket, .. } | Self::S3Role { bucket, .. } => format!("s3://{bucket}"),
-            Self::Gcs { bucket, .. } => format!("gs://{bucket}"),
-            Self::Azure { container, .. } => format!("az://{container}"),
+            Self::Gcs { bucket, .. } | Self::GcsIdentity { bucket, .. } => format!("gs://{bucket}"),
+            Self::Azure { container, .. } | Self::AzureIdentity { container, .. } => {
+                format!("az://{container}")
+            }
         }
     }
 }
@@ -165,7 +195,7 @@ pub(crate) fn open_with(
             Err(error) => Err(invalid(format!("the endpoint is an {error}"))),
         }
     };
-    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    let retry = no_retries();
     let options = ClientOptions::new().with_allow_http(true);
     let s3 = |builder: AmazonS3Builder, bucket: &str, region: &str, endpoint: Option<&String>| {
         if !region.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -199,6 +229,37 @@ pub(crate) fn open_with(
         let uploads = OpenUploads::S3 { store: store.clone(), http, bucket_url, region };
         let adapter = Adapter::cloud(store, &root, &config.prefix, deadline.clone(), uploads);
         Ok(adapter.with_storage_class(requests.storage_class.clone()))
+    };
+    let gcs = |builder: GoogleCloudStorageBuilder, bucket: &str, endpoint: Option<&str>| {
+        let endpoint = check(endpoint.unwrap_or("https://storage.googleapis.com"), bucket)?;
+        let http = http()?;
+        let builder = builder
+            .with_bucket_name(bucket)
+            .with_base_url(&endpoint)
+            .with_client_options(options.clone())
+            .with_retry(retry.clone())
+            .with_http_connector(http.clone());
+        // The library's error can quote the key.
+        let store = builder.build().map_err(|_| invalid("invalid service account key".into()))?;
+        let bucket_url = format!("{endpoint}/{bucket}");
+        let uploads = OpenUploads::Gcs { store: store.clone(), http, bucket_url };
+        Ok::<_, StoreError>(Adapter::cloud(store, &root, &config.prefix, deadline.clone(), uploads))
+    };
+    let azure = |builder: MicrosoftAzureBuilder,
+                 account: &str,
+                 container: &str,
+                 endpoint: Option<&str>| {
+        let default = format!("https://{account}.blob.core.windows.net");
+        let builder = builder
+            .with_account(account)
+            .with_container_name(container)
+            .with_endpoint(check(endpoint.unwrap_or(&default), container)?)
+            .with_client_options(options.clone())
+            .with_retry(retry.clone())
+            .with_http_connector(http()?);
+        let store = builder.build().map_err(unusable)?;
+        let uploads = OpenUploads::Expiring;
+        Ok::<_, StoreError>(Adapter::cloud(store, &root, &config.prefix, deadline.clone(), uploads))
     };
     let adapter = match &config.backend {
         Backend::Directory(path) => {
@@ -235,6 +296,17 @@ pub(crate) fn open_with(
                         builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, url);
                     }
                 }
+                AwsRole::Container { url, token_file } => {
+                    let unparsable =
+                        |error| invalid(format!("the container's agent has an {error}"));
+                    let url = parse_url(url).map_err(unparsable)?;
+                    let origin = url.scheme().zip(url.authority());
+                    let origin = origin.map(|(scheme, host)| format!("{scheme}://{host}"));
+                    let path = url.path_and_query().map_or("/", |path| path.as_str());
+                    let service = CredentialService { http: http()?, url: origin };
+                    let credentials = service.aws_container(path, token_file.as_deref());
+                    builder = builder.with_credentials(credentials.map_err(unusable)?);
+                }
                 AwsRole::Instance { metadata_endpoint: Some(url) } => {
                     builder = builder.with_metadata_endpoint(check(url, bucket)?);
                 }
@@ -243,34 +315,28 @@ pub(crate) fn open_with(
             s3(builder, bucket, region, endpoint.as_ref())?
         }
         Backend::Gcs { bucket, endpoint, service_account_key } => {
-            let endpoint = endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
-            let (endpoint, http) = (check(endpoint, bucket)?, http()?);
             let builder = GoogleCloudStorageBuilder::new()
-                .with_bucket_name(bucket)
-                .with_base_url(&endpoint)
-                .with_service_account_key(service_account_key.reveal())
-                .with_client_options(options)
-                .with_retry(retry)
-                .with_http_connector(http.clone());
-            // The library's error can quote the key.
-            let store =
-                builder.build().map_err(|_| invalid("invalid service account key".into()))?;
-            let bucket_url = format!("{endpoint}/{bucket}");
-            let uploads = OpenUploads::Gcs { store: store.clone(), http, bucket_url };
-            Adapter::cloud(store, &root, &config.prefix, deadline, uploads)
+                .with_service_account_key(service_account_key.reveal());
+            gcs(builder, bucket, endpoint.as_deref())?
+        }
+        Backend::GcsIdentity { bucket, endpoint, metadata_endpoint } => {
+            let url = metadata_endpoint.as_deref().map(|url| check(url, bucket)).transpose()?;
+            let credentials = CredentialService { http: http()?, url }.google().map_err(|_| {
+                invalid("cannot use the application default credentials of gcloud".into())
+            })?;
+            let builder = GoogleCloudStorageBuilder::new().with_credentials(credentials);
+            gcs(builder, bucket, endpoint.as_deref())?
         }
         Backend::Azure { account, container, endpoint, access_key } => {
-            let default = format!("https://{account}.blob.core.windows.net");
-            let builder = MicrosoftAzureBuilder::new()
-                .with_account(account)
-                .with_container_name(container)
-                .with_endpoint(check(endpoint.as_ref().unwrap_or(&default), container)?)
-                .with_access_key(access_key.reveal())
-                .with_client_options(options)
-                .with_retry(retry)
-                .with_http_connector(http()?);
-            let store = builder.build().map_err(unusable)?;
-            Adapter::cloud(store, &root, &config.prefix, deadline, OpenUploads::Expiring)
+            let builder = MicrosoftAzureBuilder::new().with_access_key(access_key.reveal());
+            azure(builder, account, container, endpoint.as_deref())?
+        }
+        Backend::AzureIdentity { account, container, endpoint, identity } => {
+            if let Some(url) = identity.service_url() {
+                check(url, container)?;
+            }
+            let builder = identity.configure(MicrosoftAzureBuilder::new());
+            azure(builder, account, container, endpoint.as_deref())?
         }
     };
     Ok(Arc::new(adapter))

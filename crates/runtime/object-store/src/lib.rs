@@ -2,6 +2,7 @@
 //!
 //! [`open`] returns an [`ObjectStore`]. `docs/design/object-store.md` lists its guarantees.
 
+mod cloud_identities;
 mod config;
 mod error;
 mod hedged_reads;
@@ -14,6 +15,7 @@ mod sigv4_signer;
 pub mod sim;
 mod store;
 
+pub use cloud_identities::AzureIdentity;
 pub use config::{AwsRole, Backend, StoreConfig, open};
 pub use error::StoreError;
 pub use hedged_reads::HedgedStore;

@@ -9,12 +9,23 @@ use keld_config::{
 };
 use keld_env::Env;
 
+use crate::cloud_identities::AzureIdentity;
 use crate::config::{AwsRole, Backend, StoreConfig, open_with};
 use crate::error::StoreError;
 use crate::store::ObjectStore;
 
 /// The maximum size of a credentials file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The environment variables through which ECS and EKS announce a container's credentials.
+const CONTAINER_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
+const CONTAINER_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+
+/// The address to which [`CONTAINER_PATH`] is relative.
+const ECS_AGENT: &str = "http://169.254.170.2";
+
+/// The path at which Azure's instance metadata service issues tokens.
+const AZURE_TOKEN_PATH: &str = "/metadata/identity/oauth2/token";
 
 /// Opens the store that `options` describe, without contacting it. Blocks while it reads files.
 pub fn open_remote(
@@ -39,14 +50,14 @@ pub fn open_remote(
 
 /// The sources of object store credentials: broker options, environment variables and files. The
 /// methods return errors as plain messages that contain no secret.
-struct CredentialSources<'a> {
-    options: &'a RemoteStoreOptions,
-    variable: &'a dyn Fn(&str) -> Option<String>,
-    read: &'a dyn Fn(&Path) -> Result<String, String>,
+pub(crate) struct CredentialSources<'a> {
+    pub(crate) options: &'a RemoteStoreOptions,
+    pub(crate) variable: &'a dyn Fn(&str) -> Option<String>,
+    pub(crate) read: &'a dyn Fn(&Path) -> Result<String, String>,
 }
 
 impl CredentialSources<'_> {
-    fn backend(&self) -> Result<Backend, String> {
+    pub(crate) fn backend(&self) -> Result<Backend, String> {
         let (options, variable) = (self.options, self.variable);
         let endpoint = options.endpoint.clone();
         let missing = |what: &str, option: &str, name: &str| {
@@ -55,6 +66,12 @@ impl CredentialSources<'_> {
         Ok(match &options.backend {
             RemoteBackend::Directory(path) => Backend::Directory(path.clone()),
             RemoteBackend::S3(bucket) => self.s3(bucket.clone())?,
+            RemoteBackend::Gcs(bucket)
+                if options.credentials == RemoteCredentials::WorkloadIdentity =>
+            {
+                let metadata_endpoint = options.credentials_endpoint.clone();
+                Backend::GcsIdentity { bucket: bucket.clone(), endpoint, metadata_endpoint }
+            }
             RemoteBackend::Gcs(bucket) => {
                 const VARIABLE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
                 let key = self.secret(variable(VARIABLE).map(PathBuf::from))?;
@@ -66,10 +83,17 @@ impl CredentialSources<'_> {
                 const ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT";
                 const KEY: &str = "AZURE_STORAGE_KEY";
                 let account = options.access_key_id.clone().or_else(|| variable(ACCOUNT));
+                let account =
+                    account.ok_or_else(|| missing("account", "access.key.id", ACCOUNT))?;
+                let container = container.clone();
+                if let Some(identity) = self.azure_identity()? {
+                    return Ok(Backend::AzureIdentity { account, container, endpoint, identity });
+                }
+
                 let key = self.secret(None)?.or_else(|| variable(KEY).as_deref().map(Secret::from));
                 Backend::Azure {
-                    account: account.ok_or_else(|| missing("account", "access.key.id", ACCOUNT))?,
-                    container: container.clone(),
+                    account,
+                    container,
                     endpoint,
                     access_key: key.ok_or_else(|| missing("key", "secret.access.key", KEY))?,
                 }
@@ -81,12 +105,23 @@ impl CredentialSources<'_> {
         let (options, variable) = (self.options, self.variable);
         let region = options.region.clone().or_else(|| variable("AWS_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
-        let (endpoint, service) = (options.endpoint.clone(), options.credentials_endpoint.clone());
-        let required = |name: &str| {
-            variable(name).ok_or(format!("keld.remote.credentials=web-identity needs {name}"))
+        let endpoint = options.endpoint.clone();
+        let service = options.credentials_endpoint.clone();
+        let source = match options.credentials {
+            RemoteCredentials::DefaultChain => self.first_aws_source()?,
+            chosen => chosen,
         };
-        let role = match options.credentials {
-            RemoteCredentials::Static => {
+
+        let role = match source {
+            RemoteCredentials::WebIdentity => AwsRole::WebIdentity {
+                token_file: self.required("web-identity", "AWS_WEB_IDENTITY_TOKEN_FILE")?,
+                role_arn: self.required("web-identity", "AWS_ROLE_ARN")?,
+                sts_endpoint: service,
+            },
+            RemoteCredentials::InstanceRole => AwsRole::Instance { metadata_endpoint: service },
+            RemoteCredentials::Container => self.container_role()?,
+            // The options refuse the sources of other clouds.
+            _static => {
                 let (key_id, secret_key, session_token) = self.s3_keys()?;
                 return Ok(Backend::S3 {
                     bucket,
@@ -97,14 +132,105 @@ impl CredentialSources<'_> {
                     session_token,
                 });
             }
-            RemoteCredentials::WebIdentity => AwsRole::WebIdentity {
-                token_file: required("AWS_WEB_IDENTITY_TOKEN_FILE")?,
-                role_arn: required("AWS_ROLE_ARN")?,
-                sts_endpoint: service,
-            },
-            RemoteCredentials::InstanceRole => AwsRole::Instance { metadata_endpoint: service },
         };
         Ok(Backend::S3Role { bucket, region, endpoint, role })
+    }
+
+    /// The first source of AWS's default chain that the environment offers. A source that is only
+    /// partly configured counts, so that it fails instead of giving way to another identity.
+    fn first_aws_source(&self) -> Result<RemoteCredentials, String> {
+        let sources = [
+            ("AWS_ACCESS_KEY_ID", RemoteCredentials::Static),
+            ("AWS_SECRET_ACCESS_KEY", RemoteCredentials::Static),
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", RemoteCredentials::WebIdentity),
+            (CONTAINER_PATH, RemoteCredentials::Container),
+            (CONTAINER_URL, RemoteCredentials::Container),
+        ];
+        let first = sources.into_iter().find(|(name, _)| (self.variable)(name).is_some());
+        if let Some((_, source)) = first {
+            return Ok(source);
+        }
+
+        if (self.variable)("AWS_PROFILE").is_some() {
+            return Err("keld.remote.credentials=default-chain does not read AWS_PROFILE; unset \
+                it, or use keld.remote.credentials.file"
+                .to_owned());
+        }
+        let disabled = (self.variable)("AWS_EC2_METADATA_DISABLED");
+        if disabled.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+            return Err("keld.remote.credentials=default-chain finds no credentials in the \
+                environment, and AWS_EC2_METADATA_DISABLED is true"
+                .to_owned());
+        }
+        Ok(RemoteCredentials::InstanceRole)
+    }
+
+    fn container_role(&self) -> Result<AwsRole, String> {
+        let variable = self.variable;
+        let service = self.options.credentials_endpoint.as_deref();
+        let url = match (variable(CONTAINER_PATH), variable(CONTAINER_URL)) {
+            (Some(path), _) if !path.starts_with('/') => {
+                return Err(format!("{CONTAINER_PATH} must start with a slash"));
+            }
+            (Some(path), _) => {
+                format!("{}{path}", service.unwrap_or(ECS_AGENT).trim_end_matches('/'))
+            }
+            (None, Some(_)) if service.is_some() => {
+                return Err(format!(
+                    "keld.remote.credentials.endpoint and {CONTAINER_URL} are both set; remove one"
+                ));
+            }
+            (None, Some(url)) => url,
+            (None, None) => {
+                return Err(format!(
+                    "keld.remote.credentials=container needs {CONTAINER_PATH} or {CONTAINER_URL}"
+                ));
+            }
+        };
+
+        let token_file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+        if token_file.is_none() && variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").is_some() {
+            return Err("AWS_CONTAINER_AUTHORIZATION_TOKEN is not supported; put the token in a \
+                file, and set AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"
+                .to_owned());
+        }
+        Ok(AwsRole::Container { url, token_file })
+    }
+
+    /// The credentials for Azure. `None` selects the account key.
+    fn azure_identity(&self) -> Result<Option<AzureIdentity>, String> {
+        let variable = self.variable;
+        let service = self.options.credentials_endpoint.clone();
+        Ok(Some(match self.options.credentials {
+            RemoteCredentials::Sas => AzureIdentity::Sas(match self.secret(None)? {
+                Some(token) => token,
+                None => {
+                    let token = variable("AZURE_STORAGE_SAS_TOKEN").ok_or(
+                        "no SAS is configured; set keld.remote.credentials.file, \
+                         keld.remote.secret.access.key or AZURE_STORAGE_SAS_TOKEN",
+                    )?;
+                    Secret::from(token.as_str())
+                }
+            }),
+            RemoteCredentials::WorkloadIdentity => AzureIdentity::Workload {
+                client_id: self.required("workload-identity", "AZURE_CLIENT_ID")?,
+                tenant_id: self.required("workload-identity", "AZURE_TENANT_ID")?,
+                token_file: self.required("workload-identity", "AZURE_FEDERATED_TOKEN_FILE")?,
+                authority: service.or_else(|| variable("AZURE_AUTHORITY_HOST")),
+            },
+            RemoteCredentials::ManagedIdentity => AzureIdentity::Managed {
+                client_id: variable("AZURE_CLIENT_ID"),
+                token_url: service
+                    .map(|url| format!("{}{AZURE_TOKEN_PATH}", url.trim_end_matches('/'))),
+            },
+            _static => return Ok(None),
+        }))
+    }
+
+    /// The environment variable `name`, which `keld.remote.credentials=SOURCE` needs.
+    fn required(&self, source: &str, name: &str) -> Result<String, String> {
+        (self.variable)(name)
+            .ok_or_else(|| format!("keld.remote.credentials={source} needs {name}"))
     }
 
     /// Looks up the S3 access key ID, secret key and session token. All three come from the same

@@ -1,5 +1,6 @@
 //! Tests of the directory store, and of the cloud stores against a scripted server in the simulator.
 
+mod identities;
 mod requests;
 mod wrappers;
 
@@ -15,6 +16,7 @@ use keld_env::sim::Simulation;
 use super::*;
 
 const ENDPOINT: &str = "http://store";
+const LOOPBACK: &str = "127.0.0.1";
 
 fn config(backend: Backend) -> StoreConfig {
     let tls = SslOptions { protocols: vec!["TLSv1.3".to_owned()], ..SslOptions::default() };
@@ -57,8 +59,26 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let host = if requests.is_virtual_hosted { "lake.store" } else { "store" };
+    scripted_at(host, backend, requests, responses, test)
+}
+
+/// Like [`scripted_with`], with the server on port 80 of the simulated `host`. On [`LOOPBACK`] it
+/// serves one request per connection, because a credential provider has connections of its own.
+fn scripted_at<F>(
+    host: &str,
+    backend: Backend,
+    requests: &S3RequestOptions,
+    responses: Vec<(u16, String)>,
+    test: impl FnOnce(Arc<dyn ObjectStore>) -> F,
+) -> Vec<String>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
     let mut simulation = Simulation::new(1);
     let (server, client) = (simulation.process(host), simulation.process("client"));
+    // A loopback address is reachable only from its own host.
+    let is_loopback = host == LOOPBACK;
+    let client = if is_loopback { &server } else { &client };
     let listen = server.env().network.listen(Address { host: host.to_owned(), port: 80 }, 5);
     let mut listener = simulation.run(&server, listen).expect("done").expect("listening");
     let heads = Arc::new(Mutex::new(Vec::new()));
@@ -86,13 +106,17 @@ where
             let mut head =
                 format!("HTTP/1.1 {status} X\r\nETag: \"1\"\r\nContent-Length: {length}");
             head.extend((status == 429).then(|| format!("\r\nRetry-After: {body}")));
+            head.extend(is_loopback.then_some("\r\nConnection: close"));
             stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.expect("written");
+            if is_loopback {
+                (stream, _) = poll_fn(|it| listener.poll_accept(it)).await.expect("accepted");
+            }
         }
         std::future::pending::<()>().await;
     };
     server.env().spawn.spawn("server", Box::pin(serve));
     let store = config::open_with(client.env(), &config(backend), requests).expect("a store");
-    simulation.run(&client, test(store)).expect("done");
+    simulation.run(client, test(store)).expect("done");
     std::mem::take(&mut *heads.lock().expect("not poisoned"))
 }
 

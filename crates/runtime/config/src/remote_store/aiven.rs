@@ -45,7 +45,11 @@ const UNSUPPORTED: [(&str, &str, &str); 4] = [
     ("encryption.enabled", "false", "Keld cannot read or write encrypted segments"),
     ("segment.format", "kafka", "Keld stores segments only in Kafka's format"),
     ("storage.azure.connection.string", "", "use the account name and key"),
-    ("storage.azure.sas.token", "", "use the account name and key"),
+    (
+        "storage.azure.sas.token",
+        "",
+        "use keld.remote.credentials=sas and keld.remote.credentials.file",
+    ),
 ];
 
 /// The options of Aiven's tiered storage plugin that have not been translated to Keld's yet,
@@ -175,6 +179,8 @@ fn credentials(plugin: &mut PluginOptions) -> Result<Option<&'static str>, Confi
     Ok(Some(match class.rsplit('.').next().unwrap_or_default() {
         "InstanceProfileCredentialsProvider" => "instance-role",
         "WebIdentityTokenFileCredentialsProvider" => "web-identity",
+        "ContainerCredentialsProvider" => "container",
+        "DefaultCredentialsProvider" => "default-chain",
         "EnvironmentVariableCredentialsProvider" => "static",
         _ => return Err(plugin.refuse(OPTION, &class, "set keld.remote.credentials instead")),
     }))

@@ -64,6 +64,13 @@ fn unusable_stores_are_refused_without_showing_secrets() {
         ("keld.remote.location=/b\nkeld.remote.secret.access.key=hunter2", "no effect"),
         ("keld.remote.location=s3://b\nkeld.remote.secret.access.key=hunter2", "access.key.id"),
         ("keld.remote.location=s3://b\nkeld.remote.endpoint=host:9000", "http://"),
+        ("keld.remote.location=s3://b\nkeld.remote.credentials=sas", "another kind of store"),
+        ("keld.remote.location=gs://b\nkeld.remote.credentials=container", "another kind of store"),
+        (
+            "keld.remote.location=gs://b\nkeld.remote.credentials=workload-identity\n\
+             keld.remote.secret.access.key=hunter2",
+            "selects a role",
+        ),
         ("keld.remote.location=/b\nlog.local.retention.ms=-1", "must not be -1"),
         (&format!("{AIVEN}rsm.config.encryption.enabled=true"), "encrypted segments"),
         (&format!("{AIVEN}rsm.config.key.prefix=prod-"), "end with a slash"),
