@@ -107,6 +107,11 @@ impl MarkBuilder {
         self.written.as_ref().is_some_and(|mark| mark.has_all_commits)
     }
 
+    /// The newest mark in the object store, without its commits.
+    pub fn newest(&self) -> Option<&Mark> {
+        self.written.as_ref()
+    }
+
     /// Returns the position in `broker`'s commit journal from which to request its next transaction
     /// commits.
     pub fn position(&self, broker: i32) -> Option<JournalPosition> {

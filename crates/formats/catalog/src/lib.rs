@@ -15,6 +15,7 @@ mod offset_checkpoint;
 mod query;
 mod restore_end_offsets;
 mod restore_plan;
+mod restore_point;
 mod segment_selection;
 mod stored_id;
 
@@ -33,5 +34,6 @@ pub use query::{
 };
 pub use restore_end_offsets::{Cut, Limit, cut};
 pub use restore_plan::{PartitionPlan, Plan, PlanRequest, Source, Target, TopicPlan};
+pub use restore_point::{Coverage, RestorePointTracker};
 pub use segment_selection::{StoredSegment, gaps, segment_chain};
 pub use stored_id::{Id, PartitionKey};

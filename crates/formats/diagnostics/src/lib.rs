@@ -30,6 +30,6 @@ pub use query_response::{
 };
 pub use slow_requests::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};
 pub use tiering::{
-    FaultKind, PartitionTiering, RemoteUsage, StoreRequests, StoreStatus, TieringFault,
-    TieringStatus,
+    FaultKind, PartitionTiering, RemoteUsage, RestorePoint, StoreRequests, StoreStatus,
+    TieringFault, TieringStatus,
 };

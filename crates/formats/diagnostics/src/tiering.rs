@@ -11,6 +11,23 @@ pub struct TieringStatus {
     pub partitions: Vec<PartitionTiering>,
 }
 
+impl TieringStatus {
+    /// Whether a fault shows that a restore would lack records that were uploaded.
+    pub fn has_lost_objects(&self) -> bool {
+        let of_store = self.store.iter().map(|store| &store.fault);
+        let mut faults = of_store.chain(self.partitions.iter().map(|it| &it.fault)).flatten();
+        faults.any(|fault| {
+            matches!(
+                fault.kind,
+                FaultKind::ObjectMissing
+                    | FaultKind::ObjectDamaged
+                    | FaultKind::ObjectEncrypted
+                    | FaultKind::WrongStore
+            )
+        })
+    }
+}
+
 /// The state of the object store, with counts since the broker started.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct StoreStatus {
@@ -31,6 +48,21 @@ pub struct StoreStatus {
     pub cache_misses: u64,
     /// The current size of the tiered storage disk cache, in bytes.
     pub cache_bytes: u64,
+    /// The cluster's restore point. Only the broker that writes the catalog reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_point: Option<RestorePoint>,
+}
+
+/// The latest time up to which the store has the metadata, the group offsets and all records of the
+/// tiered and the copied topics.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RestorePoint {
+    /// The time in Unix milliseconds, or `None` while it is unknown.
+    pub time_ms: Option<i64>,
+    /// The partition that is furthest behind, if one has records that are not stored.
+    pub limited_by: Option<String>,
+    /// The number of topics whose records are neither tiered nor copied.
+    pub local_topics: usize,
 }
 
 /// Counts of object store requests.

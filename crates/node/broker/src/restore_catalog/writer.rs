@@ -14,9 +14,10 @@ use crate::controller_client::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::tiering::shared_handles::BackupPart;
 use futures_util::future::join_all;
 use keld_catalog::{
-    CatalogQuery, CatalogResponse, DeletedTopic, Id, Mark, MarkBuilder, Metadata, Problem, Round,
-    Storage, object_keys,
+    CatalogQuery, CatalogResponse, Coverage, DeletedTopic, Id, Mark, MarkBuilder, Metadata,
+    Problem, RestorePointTracker, Round, Storage, object_keys,
 };
+use keld_diagnostics::RestorePoint;
 use keld_links::Origins;
 use keld_metadata::{ClusterImage, ConfigResourceType};
 use keld_types::{BrokerId, TopicName};
@@ -38,6 +39,8 @@ const ROUNDS_MAX: u32 = 5;
 const ROUND_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum number of old versions of a restore catalog object that one catalog update deletes.
 const DELETES_MAX: usize = 100;
+/// The time between two checks that the store still has the newest versions of the catalog.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Writes the restore catalog's cluster metadata and marks (offset snapshots) to the object store.
 #[derive(Debug)]
@@ -55,6 +58,7 @@ struct State {
     /// catalog. It excludes deleted topics.
     described: Option<Metadata>,
     stored: Option<Stored>,
+    restore_point: RestorePointTracker,
 }
 
 /// The versions of this cluster's restore catalog that exist in the object store.
@@ -88,16 +92,22 @@ impl Writer {
         let (clock, prompt) = (&self.parts.node_context.env.clock, PROMPT_INTERVAL.min(interval));
         let mut published = self.parts.node_context.watch_published();
         let (mut is_failing, mut was_complete) = (false, true);
+        let mut verify_at = clock.monotonic() + VERIFY_INTERVAL;
         loop {
             if !self.is_elected() {
                 *self.state.lock().await = State::default();
                 self.parts.remote.report_backup(BackupPart::Catalog, None);
+                self.parts.remote.report_restore_point(None);
                 match published.changed().await {
                     Ok(()) => continue,
                     Err(_) => return,
                 }
             }
             let purged = self.parts.node_context.config().topics.purged_ids.clone();
+            // After a failure, which the store reports itself, the check stays due.
+            if clock.monotonic() >= verify_at && self.verify().await.is_ok() {
+                verify_at = clock.monotonic() + VERIFY_INTERVAL;
+            }
             let result = self.update().await;
             match &result {
                 Err(error) if !is_failing => {
@@ -138,6 +148,8 @@ impl Writer {
 
     /// Updates the restore catalog now, if this broker is the one that writes it.
     pub(super) async fn flush(&self) -> Result<(), Problem> {
+        self.verify().await?;
+
         // A mark that lacks commits is normally followed by a complete one.
         if !self.is_elected() || self.update().await? || self.update().await? {
             return Ok(());
@@ -148,13 +160,39 @@ impl Writer {
         ))
     }
 
+    /// Checks the newest versions of the catalog. If one is missing or damaged, the next update
+    /// writes it again, although nothing in the cluster has changed.
+    async fn verify(&self) -> Result<(), Problem> {
+        let store = self.parts.store();
+        let mut state = self.state.lock().await;
+        let Some(stored) = &state.stored else { return Ok(()) };
+
+        let mut damage = None;
+        if let Some(time_ms) = stored.metadata_times.back() {
+            let directory = object_keys::metadata(stored.id);
+            damage = read_version::<Metadata>(store, &directory, *time_ms).await?.err();
+        }
+        if let Some(time_ms) = stored.mark_times.back() {
+            let directory = object_keys::marks(stored.id);
+            damage = damage.or(read_version::<Mark>(store, &directory, *time_ms).await?.err());
+        }
+
+        if let Some(error) = damage {
+            tracing::warn!(error, "the catalog in the object store is damaged; writing it again");
+            *state = State::default();
+            self.parts.remote.report_restore_point(None);
+        }
+        Ok(())
+    }
+
     /// Writes new versions of the restore catalog's metadata and mark (offset snapshot), if they
     /// have changed. Returns `false` if the newest mark may lack some transaction commits.
     async fn update(&self) -> Result<bool, Problem> {
         let (parts, store) = (&*self.parts, self.parts.store());
         let mut state = self.state.lock().await;
-        let State { builder, described, stored } = &mut *state;
-        let image = self.observe(builder).await;
+        let State { builder, described, stored, restore_point } = &mut *state;
+        let asked_ms = parts.now_ms();
+        let (image, is_whole) = self.observe(builder).await;
         let mut metadata = cluster_description::metadata(&parts.node_context, &image);
         *described = Some(metadata.clone());
         if metadata.topics.is_empty() && parts.catalog_id().is_none() {
@@ -173,13 +211,27 @@ impl Writer {
             stored.metadata_times.push_back(time_ms);
             stored.metadata = Some(metadata);
         }
-        let Some(mark) = builder.next_mark(time_ms) else {
+        let mark = builder.next_mark(time_ms);
+        let is_changed = mark.is_some();
+        if let Some(mark) = mark {
+            stored.last_ms = time_ms;
+            write_version(store, &object_keys::marks(stored.id), time_ms, &mark).await?;
+            stored.mark_times.push_back(time_ms);
+            builder.written(mark);
+        }
+
+        // A mark repeats old offsets for the partitions and groups that no broker reported.
+        let mark = builder.newest().filter(|mark| is_whole && mark.has_all_commits);
+        if let Some((mark, Metadata { topics, .. })) = mark.zip(stored.metadata.as_ref()) {
+            let Coverage { time_ms, limited_by } = restore_point.observe(topics, mark, asked_ms);
+            let local_topics = topics.iter().filter(|it| it.storage == Storage::Local).count();
+            let point = RestorePoint { time_ms, limited_by, local_topics };
+            parts.remote.report_restore_point(Some(point));
+        }
+        if !is_changed {
             return swept.map(|()| builder.is_complete());
-        };
-        stored.last_ms = time_ms;
-        write_version(store, &object_keys::marks(stored.id), time_ms, &mark).await?;
-        stored.mark_times.push_back(time_ms);
-        builder.written(mark);
+        }
+
         let before_ms = now_ms.saturating_sub(parts.node_context.config().catalog.retention_ms);
         self.prune(&object_keys::marks(stored.id), &mut stored.mark_times, before_ms).await?;
         self.prune(&object_keys::metadata(stored.id), &mut stored.metadata_times, before_ms)
@@ -188,8 +240,9 @@ impl Writer {
     }
 
     /// Collects every broker's offsets and transaction commits into `builder`, for the next mark
-    /// (offset snapshot). Returns the metadata image against which the reports were checked.
-    async fn observe(&self, builder: &mut MarkBuilder) -> Arc<ClusterImage> {
+    /// (offset snapshot). Returns the metadata image against which the reports were checked, and
+    /// whether they cover all partitions and coordinators.
+    async fn observe(&self, builder: &mut MarkBuilder) -> (Arc<ClusterImage>, bool) {
         let mut rounds = 0;
         loop {
             let (node, image) = (self.parts.node_context.config(), self.parts.node_context.image());
@@ -226,8 +279,9 @@ impl Writer {
             (round.group_shards, round.transaction_shards) =
                 (count(OFFSETS_TOPIC), count(TRANSACTIONS_TOPIC));
             rounds += 1;
-            if builder.observe(round) || rounds == ROUNDS_MAX {
-                return image;
+            let is_whole = builder.observe(round);
+            if is_whole || rounds == ROUNDS_MAX {
+                return (image, is_whole);
             }
             self.parts.sleep(ROUND_BACKOFF).await;
         }

@@ -8,7 +8,7 @@ use super::store_ownership::RemoteStore;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
 use keld_config::TieringOptions;
-use keld_diagnostics::FaultKind;
+use keld_diagnostics::{FaultKind, RestorePoint};
 use keld_object_store::ObjectStore;
 use keld_types::TopicIdPartition;
 use std::collections::BTreeMap;
@@ -51,6 +51,7 @@ pub(crate) struct RemoteStorage {
     /// The partitions that wait for a recovery task.
     recoveries: Mutex<BTreeMap<TopicIdPartition, RecoveryCause>>,
     recovery_wanted: Notify,
+    restore_point: Mutex<Option<RestorePoint>>,
 }
 
 impl RemoteStorage {
@@ -78,6 +79,7 @@ impl RemoteStorage {
             flushes: AtomicUsize::new(0),
             recoveries: Mutex::default(),
             recovery_wanted: Notify::new(),
+            restore_point: Mutex::default(),
         }))
     }
 
@@ -96,6 +98,15 @@ impl RemoteStorage {
             Some(message) => self.faults.report(slot, FaultKind::CatalogOutdated, message),
             None => self.faults.clear(slot),
         }
+    }
+
+    /// Publishes the cluster's restore point, or with `None` that this broker does not know it.
+    pub(crate) fn report_restore_point(&self, point: Option<RestorePoint>) {
+        *self.restore_point.lock().unwrap_or_else(PoisonError::into_inner) = point;
+    }
+
+    pub(super) fn restore_point(&self) -> Option<RestorePoint> {
+        self.restore_point.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(super) fn request_recovery(&self, id: TopicIdPartition, cause: RecoveryCause) {

@@ -51,6 +51,7 @@ impl StatusSource {
             cache_hits: cache.hits,
             cache_misses: cache.misses,
             cache_bytes: cache.bytes,
+            restore_point: remote.restore_point(),
         }
     }
 

@@ -20,6 +20,7 @@ pub(super) struct TieringMetrics {
     lag_segments: Gauges,
     cache_bytes: Gauges,
     faults: Gauges,
+    restorable: Gauges,
     requests: Counters,
     errors: Counters,
     uploaded: Counters,
@@ -80,12 +81,20 @@ impl TieringMetrics {
         ] {
             registry.register(name, help, family.clone());
         }
+        registry.register_with_unit(
+            "remote_restorable_timestamp",
+            "Time up to which the object store has all tiered and copied topics",
+            Unit::Seconds,
+            all.restorable.clone(),
+        );
         all
     }
 
     pub(super) fn set(&self, status: &TieringStatus) {
         let by_leader = [&self.stored_bytes, &self.segments, &self.lag_bytes, &self.lag_segments];
-        for family in by_leader.into_iter().chain([&self.local_bytes, &self.faults]) {
+        for family in
+            by_leader.into_iter().chain([&self.local_bytes, &self.faults, &self.restorable])
+        {
             family.clear();
         }
         let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
@@ -109,6 +118,11 @@ impl TieringMetrics {
         }
         let Some(store) = &status.store else { return };
         let location = || vec![("store", store.location.clone())];
+        let restorable_ms = store.restore_point.as_ref().and_then(|point| point.time_ms);
+        if let Some(time_ms) = restorable_ms.filter(|_| !status.has_lost_objects()) {
+            self.restorable.get_or_create(&location()).set(time_ms / 1000);
+        }
+
         let operation = |name: &str| vec![("operation", name.to_owned())];
         self.cache_bytes.get_or_create(&location()).set(signed(store.cache_bytes));
         for (family, labels, total) in [

@@ -6,7 +6,9 @@ use super::fixture::{
     create_topic, files, findings, keld, list_offset, reassign, try_keld,
 };
 use super::restore::{assert_fails, flush, report};
-use anyhow::ensure;
+use crate::console::http;
+use crate::dashboards::scrape;
+use anyhow::{Context, ensure};
 use keld_testkit::{
     Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, eventually,
 };
@@ -231,4 +233,51 @@ fn a_replica_without_the_uploaded_records_does_not_lose_them() {
     assert_has(&first, "later", 100..110);
     keld(&first, &format!("restore prices --at {before_ms} --as earlier"));
     assert_has(&first, "earlier", 0..20);
+}
+
+/// Waits for a finding of any level that has `part`, and returns its text.
+#[track_caller]
+fn await_note(bootstrap: &str, part: &str) -> String {
+    eventually(&format!("health reports {part}"), || {
+        let findings = findings(bootstrap)?;
+        let mut texts = findings.iter().filter_map(|finding| finding["what"].as_str());
+        let found = texts.find(|what| what.contains(part)).map(str::to_owned);
+        found.with_context(|| format!("{findings:#?}"))
+    })
+}
+
+/// The sample of the restore point's metric, if the node exports one.
+fn restorable_seconds(node: &TestNode) -> Option<i64> {
+    let metrics = scrape(&http(node), "/metrics");
+    let line =
+        metrics.lines().find(|it| it.starts_with("keld_remote_restorable_timestamp_seconds"))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+#[test]
+fn health_knows_up_to_when_a_restore_would_work() {
+    let store = tempfile::tempdir().expect("a directory");
+    let node = node_on(store.path());
+    let broker = node.bootstrap();
+    keld(&broker, &format!("topic create orders {TIERED}"));
+    keld(&broker, "topic create plain");
+    let note = await_note(&broker, "no records of 1 topic");
+    assert!(note.starts_with("restorable up to 20"), "{note}");
+
+    // Records in the active segment hold the restore point back until they are uploaded.
+    write(&broker, "orders", 0..10);
+    await_note(&broker, "limited by orders-0");
+    let held = eventually("the metric has a sample", || restorable_seconds(&node).context("none"));
+    keld(&broker, "restore --flush");
+    eventually("the restore point advances", || {
+        ensure!(restorable_seconds(&node) > Some(held), "not yet");
+        Ok(())
+    });
+    assert!(!await_note(&broker, "restorable up to").contains("limited by"));
+
+    // A lost catalog is written again, although nothing in the cluster has changed.
+    fs::remove_dir_all(store.path().join("keld/catalog/clusters")).expect("removed");
+    keld(&broker, "restore --flush");
+    let checked = report(&broker, "restore --check");
+    assert_eq!(checked["topics"][0]["partitions"][0]["end"], 10, "{checked}");
 }

@@ -35,6 +35,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
     }
     let mut findings = faults(&statuses, admin.client().env().clock.wall_ms());
     findings.extend(summary(&statuses));
+    findings.extend(restore_point(&statuses, unchecked.is_empty()));
     findings.extend(turning_off(&statuses));
     if snapshot.topics.contains_key(METADATA_TOPIC) {
         findings.extend(unchecked.into_iter().map(|(cause, remedy)| {
@@ -117,6 +118,44 @@ fn headline(kind: FaultKind) -> (Level, &'static str) {
     }
 }
 
+/// A note on what a restore from the object store would bring back. `None` if nothing is stored.
+fn restore_point(statuses: &[(BrokerId, TieringStatus)], has_all_brokers: bool) -> Option<Finding> {
+    let stores = statuses.iter().flat_map(|(_, status)| &status.store);
+    // A broker that has just handed the catalog over can still report an earlier point.
+    let point = stores.flat_map(|store| &store.restore_point).max_by_key(|point| point.time_ms);
+    if point.is_none() && statuses.iter().all(|(_, status)| status.partitions.is_empty()) {
+        return None;
+    }
+
+    let check = "run `keld restore --check` to verify the objects";
+    let note = |what: String, remedy: &str| Some(Finding::new(Level::Note, what, remedy));
+    let unknown = |cause: &str| format!("the restore point is unknown: {cause}");
+    if statuses.iter().any(|(_, status)| status.has_lost_objects()) {
+        return note("a restore from the object store would lack records".to_owned(), check);
+    }
+    if !has_all_brokers {
+        return note(unknown("a broker did not report its faults"), check);
+    }
+    let Some(point) = point else {
+        let cause = "the catalog is turned off, or has not been updated since its broker started";
+        return note(unknown(cause), "check keld.remote.catalog.interval.ms on the first broker");
+    };
+
+    let behind = point.limited_by.as_deref();
+    let Some(time) = point.time_ms.and_then(|ms| jiff::Timestamp::from_second(ms / 1000).ok())
+    else {
+        let cause = format!("{} has records that are not stored yet", behind.unwrap_or("a topic"));
+        return note(unknown(&cause), "wait for the next upload, or run `keld restore --flush`");
+    };
+    let mut what = format!("restorable up to {time}");
+    what.extend(behind.map(|partition| format!(", limited by {partition}")));
+    if point.local_topics > 0 {
+        let topics = plural(point.local_topics, "topic");
+        what.push_str(&format!("; the store has no records of {topics} without tiering"));
+    }
+    note(what, check)
+}
+
 /// A note on the partitions that still have remote segments although tiering is off.
 fn turning_off(statuses: &[(BrokerId, TieringStatus)]) -> Option<Finding> {
     let replicas = statuses.iter().flat_map(|(_, status)| &status.partitions);
@@ -155,9 +194,29 @@ fn summary(statuses: &[(BrokerId, TieringStatus)]) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use keld_diagnostics::PartitionTiering;
+    use keld_diagnostics::{PartitionTiering, RestorePoint};
 
     use super::*;
+
+    #[test]
+    fn a_restore_point_is_shown_only_if_no_broker_may_know_of_a_lost_object() {
+        let point = RestorePoint {
+            time_ms: Some(60_000),
+            limited_by: Some("orders-1".to_owned()),
+            local_topics: 0,
+        };
+        let store = Some(StoreStatus { restore_point: Some(point), ..StoreStatus::default() });
+        let writer = (BrokerId::new(1), TieringStatus { store, partitions: Vec::new() });
+        let fault =
+            Some(TieringFault { kind: FaultKind::ObjectMissing, since_ms: 0, message: "".into() });
+        let partitions = vec![PartitionTiering { fault, ..PartitionTiering::default() }];
+        let statuses = [writer, (BrokerId::new(2), TieringStatus { store: None, partitions })];
+
+        let what = |count: usize, has_all| restore_point(&statuses[..count], has_all).unwrap().what;
+        assert_eq!(what(1, true), "restorable up to 1970-01-01T00:01:00Z, limited by orders-1");
+        assert!(what(1, false).starts_with("the restore point is unknown"));
+        assert!(what(2, true).ends_with("would lack records"));
+    }
 
     #[test]
     fn a_fault_of_several_brokers_is_one_finding_with_the_oldest_cause() {
