@@ -5,6 +5,7 @@ pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;
 pub mod deleted;
+pub mod remote_waits;
 pub mod rename;
 mod system_topics;
 pub mod tiering;

@@ -3,6 +3,7 @@
 
 mod filtered_partition_scan;
 mod newest_records;
+mod remote_waits;
 mod share;
 mod start_offset;
 
@@ -31,6 +32,7 @@ use keld_ops::shutdown_signal::Stop;
 use keld_ops::start_positions::{Start, at_time, offsets, partitions, position};
 use keld_ops::text_formatting::{grouped_plural, shell_arguments, shell_quote};
 use keld_ops::time_spec::{self, TimeSpec};
+use keld_ops::topics::remote_waits::RemoteWaits;
 use keld_terminal::consumer_output::{self, ConsumerOutput};
 use keld_terminal::progress::{Progress, part, rate};
 use keld_terminal::stdio::Terminal;
@@ -346,6 +348,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -
         search: search.map(Arc::new),
         scan,
         progress,
+        waits: RemoteWaits::new(&admin),
     };
     // With a schema, filters apply to the decoded value, so raw batches cannot be scanned.
     let is_scan = reading.search.is_some() && range.is_ending && reading.schemas.is_none();
@@ -436,6 +439,7 @@ struct Reading<'a> {
     search: Option<Arc<Search>>,
     scan: ScanTotals,
     progress: Progress,
+    waits: RemoteWaits,
 }
 
 impl Reading<'_> {
@@ -464,6 +468,9 @@ impl Reading<'_> {
     /// Polls records, searches them, and decodes the keys and values of the matches.
     async fn poll(&mut self) -> Result<(Vec<ConsumerRecord>, Matches), Failure> {
         let mut records = self.receiving.consumer.poll(Duration::from_millis(500)).await?;
+        if records.is_empty() {
+            self.explain_empty_poll().await;
+        }
         self.scan.records += records.len() as u64;
         let parts = records.iter().flat_map(|record| record.key.iter().chain(&record.value));
         self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();

@@ -7,14 +7,15 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
 use keld_client::{
-    Admin, ConfigEntry, ConfigResource, ConfigResourceType, OffsetSpec, SharedLog, TopicDescription,
+    Admin, ClientError, ConfigEntry, ConfigResource, ConfigResourceType, OffsetSpec, SharedLog,
+    StoredBatches, TopicDescription,
 };
 use keld_env::Env;
 use keld_links::is_link_option;
@@ -28,6 +29,7 @@ use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::shutdown_signal::Stop;
 use crate::text_formatting::grouped_plural;
+use crate::topics::remote_waits::{Positions, RemoteWaits};
 
 /// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;
@@ -201,6 +203,28 @@ struct Written {
     outcome: Outcome,
 }
 
+/// The offsets that the running readers are fetching.
+#[derive(Default)]
+struct Fetching(Mutex<Positions>);
+
+impl Fetching {
+    fn positions(&self) -> MutexGuard<'_, Positions> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn fetch(
+        &self,
+        log: &SharedLog,
+        partition: &TopicPartition,
+        from: Offset,
+    ) -> Result<StoredBatches, ClientError> {
+        self.positions().insert(partition.clone(), from.get());
+        let batches = log.stored_batches(from).await;
+        self.positions().remove(partition);
+        batches
+    }
+}
+
 struct Copying<'a> {
     env: &'a Env,
     admin: &'a Admin,
@@ -242,7 +266,10 @@ impl Copying<'_> {
         };
         drop(self.env.spawn.blocking("write the file", Box::new(work)));
         let (admin, done) = (self.admin, &*self.done);
-        let reads = stream::iter(wanted).map(|wanted| read(admin, wanted, frames.clone(), done));
+        let fetching = &Fetching::default();
+        let mut waits = RemoteWaits::new(admin);
+        let reads =
+            stream::iter(wanted).map(|wanted| read(admin, wanted, frames.clone(), done, fetching));
         let mut reads = reads.buffer_unordered(READERS_MAX);
         let mut is_stopped = false;
         let mut outcome = Ok(());
@@ -271,6 +298,12 @@ impl Copying<'_> {
                 total: all,
                 bytes: Some(bytes),
             });
+            if waits.is_due() {
+                let positions = fetching.positions().clone();
+                for warning in waits.check(positions).await {
+                    monitor.note(&warning);
+                }
+            }
         }
         drop(reads);
         drop(frames);
@@ -297,6 +330,7 @@ async fn read(
     wanted: MissingRange,
     frames: mpsc::Sender<Frame>,
     done: &(AtomicU64, AtomicU64),
+    fetching: &Fetching,
 ) -> Outcome {
     if wanted.from >= wanted.to {
         return Ok(());
@@ -304,12 +338,12 @@ async fn read(
     let log = SharedLog::new(admin.client(), wanted.partition.clone());
     let partition = wanted.partition.partition.get();
     let mut at = wanted.from;
-    let mut read = log.stored_batches(Offset::new(at)).await?;
+    let mut read = fetching.fetch(&log, &wanted.partition, Offset::new(at)).await?;
     loop {
         let next = read.next.get();
         let ahead = async {
             match next < wanted.to && next > at {
-                true => log.stored_batches(read.next).await.map(Some),
+                true => fetching.fetch(&log, &wanted.partition, read.next).await.map(Some),
                 false => Ok(None),
             }
         };

@@ -6,17 +6,19 @@ use super::fixture::{
     create_topic, files, findings, keld, list_offset, reassign, try_keld,
 };
 use super::restore::{assert_fails, flush, report};
+use super::status_output::Running;
 use crate::console::http;
 use crate::dashboards::scrape;
 use anyhow::{Context, ensure};
 use keld_testkit::{
-    Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, eventually,
+    Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, eventually, setup,
 };
 use keld_wire::messages::delete_topics_request::DeleteTopicState;
 use keld_wire::messages::{DeleteTopicsRequest, ElectLeadersRequest};
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 const TIERED: &str = "-c remote.storage.enable=true -c retention.ms=-1";
 const COLD: &str = "-c remote.storage.enable=true -c retention.ms=-1 -c local.retention.ms=1";
@@ -280,4 +282,42 @@ fn health_knows_up_to_when_a_restore_would_work() {
     keld(&broker, "restore --flush");
     let checked = report(&broker, "restore --check");
     assert_eq!(checked["topics"][0]["partitions"][0]["end"], 10, "{checked}");
+}
+
+#[test]
+fn readers_name_the_object_that_they_wait_for() {
+    let store = tempfile::tempdir().expect("a directory");
+    let scratch = tempfile::tempdir().expect("a directory");
+    let node = node_on(store.path());
+    let broker = node.bootstrap();
+    keld(&broker, &format!("topic create orders {COLD}"));
+    write(&broker, "orders", 0..10);
+    await_remote_only(&broker, "orders", 0, 10);
+    let hidden = |path: &Path| path.with_extension("hidden");
+    let objects = files(store.path(), ".log");
+    objects.iter().for_each(|path| fs::rename(path, hidden(path)).expect("moved"));
+
+    let commands =
+        ["consume orders -o beginning -e", "consume orders --grep 7", "topic save orders"];
+    let readers = [0, 1, 2].map(|index| {
+        let errors = scratch.path().join(format!("errors-{index}"));
+        let mut command = Command::new(setup::keld_binary().expect("the binary"));
+        command.args(commands[index].split(' ')).args(["-b", &broker]).current_dir(&scratch);
+        command.stdout(Stdio::null()).stderr(fs::File::create(&errors).expect("a file"));
+        (Running(command.spawn().expect("it starts")), errors)
+    });
+    for (_, errors) in &readers {
+        eventually("the reader names the cause", || {
+            let text = fs::read_to_string(errors)?;
+            let parts = ["waiting for offset 0 of orders-0", ".log", "missing"];
+            ensure!(parts.iter().all(|part| text.contains(part)), "{errors:?}: {text}");
+            Ok(())
+        });
+    }
+
+    objects.iter().for_each(|path| fs::rename(hidden(path), path).expect("moved"));
+    for (mut reader, errors) in readers {
+        let status = eventually("the reader ends", || reader.0.try_wait()?.context("running"));
+        assert!(status.success(), "{:?}", fs::read_to_string(errors));
+    }
 }

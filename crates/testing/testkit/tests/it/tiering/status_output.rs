@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::process::{Child, Command, Stdio};
 
 /// A child process that is killed when this value is dropped.
-struct Running(Child);
+pub(super) struct Running(pub(super) Child);
 
 impl Drop for Running {
     fn drop(&mut self) {

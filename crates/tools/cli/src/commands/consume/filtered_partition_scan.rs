@@ -7,6 +7,7 @@ use keld_types::IsolationLevel;
 use super::Reading;
 use keld_ops::command_error::Outcome;
 use keld_ops::search::{ScannedFetch, scan_range};
+use keld_ops::topics::remote_waits::CHECK_INTERVAL;
 
 /// Maximum number of partitions scanned concurrently.
 const PARTITIONS_MAX: usize = 4;
@@ -36,7 +37,16 @@ impl Reading<'_> {
         let mut fetches = std::pin::pin!(streams.flatten_unordered(PARTITIONS_MAX));
         let limit = self.verb.count;
         while !self.receiving.is_full(limit) && !self.receiving.terminal.is_closed {
-            let Some(fetch) = fetches.next().await else { break };
+            let clock = &client.env().clock;
+            let fetch = tokio::select! {
+                biased;
+                fetch = fetches.next() => fetch,
+                () = clock.sleep_until(clock.monotonic() + CHECK_INTERVAL) => {
+                    self.explain_stalled_scan().await;
+                    continue;
+                }
+            };
+            let Some(fetch) = fetch else { break };
             let ScannedFetch { partition, next, result } = fetch?;
             self.scan.records += result.records;
             self.scan.bytes += result.bytes;
