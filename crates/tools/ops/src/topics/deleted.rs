@@ -200,6 +200,20 @@ pub async fn purge(
     Ok(deleted)
 }
 
+/// Says what a purge cannot erase or confirm in the brokers' bucket. `None` if they use no bucket.
+pub async fn bucket_caveat(admin: &Admin) -> Option<String> {
+    let metadata = admin.client().refresh_topics(std::iter::empty(), false).await.ok()?;
+    let brokers: Vec<BrokerId> = metadata.brokers.keys().copied().collect();
+    let statuses = super::tiering::query(admin, &brokers).await;
+    let mut stores = statuses.into_values().filter_map(|status| status.ok()??.store);
+    let location = stores.find(|store| store.location.contains("://"))?.location;
+    Some(format!(
+        "note: the brokers delete the topic's objects in {location}, if it has any, in the \
+         background. Keld cannot see whether the bucket has versioning, soft delete or Object \
+         Lock; if it does, the records stay there as old versions until you remove them"
+    ))
+}
+
 /// Adds `ids` to the cluster's list of purged topic IDs, and drops the oldest entries of that list.
 async fn record_purge(admin: &Admin, ids: &[String], validate_only: bool) -> Outcome {
     let cluster = ConfigResource::new(ConfigResourceType::Broker, "");

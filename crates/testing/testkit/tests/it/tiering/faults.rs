@@ -8,13 +8,14 @@ use super::fixture::{
 use crate::support::{TIMESTAMP, produce, read, start};
 use anyhow::ensure;
 use keld_testkit::{
-    Broker, Client, Driver, MockS3, NodeOptions, StoreFault, TestNode, eventually, to_hex,
+    Broker, Client, Driver, MockS3, NodeOptions, StoreFault, TestNode, eventually, setup, to_hex,
 };
 use keld_types::ErrorCode;
 use keld_wire::messages::fetch_response::PartitionData;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use tempfile::TempDir;
 
 const TOPIC: &str = "tiered";
@@ -55,6 +56,13 @@ fn store_faults_are_reported_and_lose_nothing() {
         ensure!(left.is_empty() && fixture.store.open_uploads() == 0, "{left:#?}");
         Ok(())
     });
+
+    let mut purge = Command::new(setup::keld_binary().expect("the binary"));
+    purge.args(["topic", "delete", "hot", "--purge", "-b", &fixture.address]);
+    let output = purge.output().expect("it runs");
+    let note = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{note}");
+    assert!(note.contains("s3://events") && note.contains("old versions"), "{note}");
 }
 
 fn record(offset: i64) -> Value {

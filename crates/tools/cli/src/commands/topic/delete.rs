@@ -73,6 +73,12 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
             }
         }
     }
+    if purge
+        && !deleted.report.is_empty()
+        && let Some(caveat) = deleted::bucket_caveat(&admin).await
+    {
+        terminal.error(caveat);
+    }
     deleted.outcome
 }
 
