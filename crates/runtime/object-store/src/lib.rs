@@ -11,6 +11,7 @@ mod metered_store;
 mod object_store_crate_adapter;
 mod open_uploads;
 mod remote_storage_setup;
+mod retried_reads;
 mod sigv4_signer;
 pub mod sim;
 mod store;
@@ -21,6 +22,7 @@ pub use error::StoreError;
 pub use hedged_reads::HedgedStore;
 pub use metered_store::{MeteredStore, RequestCounts};
 pub use remote_storage_setup::open_remote;
+pub use retried_reads::RetryingStore;
 pub use sigv4_signer::AwsSigner;
 pub use store::{ObjectInfo, ObjectStore, Upload};
 

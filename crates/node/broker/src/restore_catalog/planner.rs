@@ -16,6 +16,7 @@ use keld_links::{
     epoch_above,
 };
 use keld_metadata::ClusterImage;
+use keld_object_store::RetryingStore;
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -50,6 +51,9 @@ struct Planner<'a> {
     request: &'a PlanRequest,
     selection: &'a Selection,
     image: Arc<ClusterImage>,
+    /// The store, once the selection has shown that it works. A plan can need a request for every
+    /// segment, and goes on where it was after a short outage.
+    store: &'a RetryingStore,
     /// The restore catalog's periodic snapshots of partition and group offsets ("marks") that have
     /// been read so far, oldest first. `unread_marks` counts the older snapshots that have not been
     /// read.
@@ -65,11 +69,14 @@ pub(super) async fn plan(
 ) -> Result<Plan, Problem> {
     let selection = &catalog_selection::select(parts, request).await?;
     let (image, unread_marks) = (parts.node_context.image(), selection.mark_times.len());
+    let clock = Arc::clone(&parts.node_context.env.clock);
+    let store = &RetryingStore::new(parts.remote.store.clone(), clock);
     let mut planner = Planner {
         parts,
         request,
         selection,
         image,
+        store,
         marks: Vec::new(),
         unread_marks,
         warnings: Vec::new(),
@@ -123,7 +130,7 @@ impl<'a> Planner<'a> {
             self.unread_marks -= 1;
             let time_ms = times[self.unread_marks];
             match (
-                read_version::<Mark>(self.parts.store(), &directory, time_ms).await?,
+                read_version::<Mark>(self.store, &directory, time_ms).await?,
                 self.marks.first_mut(),
             ) {
                 (Ok(mut mark), _) => {
@@ -174,7 +181,7 @@ impl<'a> Planner<'a> {
         mark: &Mark,
         progress: &Progress,
     ) -> Result<(), Problem> {
-        let (store, source) = (self.parts.store(), &self.selection.source);
+        let (store, source) = (self.store, &self.selection.source);
         let mut newest = None;
         if source.newest_ms != mark.time_ms {
             newest = read_version::<Mark>(store, &object_keys::marks(source.id), source.newest_ms)

@@ -7,7 +7,7 @@ use keld_env::sim::Simulation;
 use keld_transport::timer;
 
 use crate::sim::{LATE_MAX, Outage, SimBucket, SimFaults};
-use crate::{HedgedStore, MeteredStore, ObjectStore, RequestCounts, StoreError};
+use crate::{HedgedStore, MeteredStore, ObjectStore, RequestCounts, RetryingStore, StoreError};
 
 #[test]
 fn simulated_writes_can_take_effect_after_a_timeout() {
@@ -69,4 +69,34 @@ fn only_a_slow_read_is_hedged_and_every_request_is_counted() {
         bytes_written: 5,
     };
     assert_eq!(metered.counts(), expected);
+}
+
+#[test]
+fn a_retried_read_outlasts_a_short_outage_but_reports_a_long_one_and_a_denial() {
+    let mut simulation = Simulation::new(1);
+    let client = simulation.process("client");
+    let bucket = SimBucket::new(1);
+    let env = client.env().clone();
+    let store = RetryingStore::new(bucket.client(Arc::clone(&env.clock)), Arc::clone(&env.clock));
+    let outage = |outage| SimFaults { outage: Some(outage), ..SimFaults::default() };
+    let test = async move {
+        store.put("a", "1".into()).await.expect("written");
+        bucket.set_faults(outage(Outage::Down));
+        let healed = bucket.clone();
+        let clock = Arc::clone(&env.clock);
+        let heal = async move {
+            timer::sleep(&*clock, Duration::from_secs(10)).await;
+            healed.set_faults(SimFaults::default());
+        };
+        env.spawn.spawn("heal", Box::pin(heal));
+        assert_eq!(store.get("a", None).await, Ok(Some("1".into())));
+
+        for (fault, seconds) in [(Outage::Down, 16..21), (Outage::Denied, 0..1)] {
+            bucket.set_faults(outage(fault));
+            let started = env.clock.monotonic();
+            assert!(store.list("", "").await.is_err());
+            assert!(seconds.contains(&(env.clock.monotonic() - started).as_secs()));
+        }
+    };
+    simulation.run(&client, test).expect("done");
 }
