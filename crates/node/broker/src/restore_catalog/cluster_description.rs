@@ -2,12 +2,13 @@
 
 use super::broker_handles::overrides;
 use crate::common::node_context::NodeContext;
-use crate::controller_client::{AUDIT_TOPIC, SHARE_STATE_TOPIC};
+use crate::controller_client::{AUDIT_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use keld_catalog::{AclEntry, Configs, Metadata, Quota, Settings, Storage, TopicEntry};
 use keld_config::{NodeConfig, Scope, TopicConfig, definition, describe_configs};
 use keld_links::{MirrorOptions, REMOTE_ORIGIN, RESTORE_LINK, is_cluster_internal, is_link_option};
 use keld_metadata::{ClusterImage, ConfigResourceType, TopicImage};
 use keld_security::acl::Acl;
+use keld_tiering::METADATA_TOPIC;
 use keld_types::TopicName;
 use std::collections::BTreeSet;
 
@@ -140,10 +141,19 @@ fn omitted(image: &ClusterImage) -> Vec<String> {
     for (topic, content) in UNCOPIED_TOPICS {
         names.extend(image.topic(&TopicName::new(topic)).map(|_| content.to_owned()));
     }
+    let skipped = image.topic_ids.keys().filter(|topic| is_cluster_internal(topic));
+    let of_users = skipped.filter(|topic| !is_built_in(topic.as_str()));
+    names.extend(of_users.map(|topic| format!("topic {topic}")));
     if !image.delegation_tokens.is_empty() {
         names.insert("delegation tokens".to_owned());
     }
     names.into_iter().collect()
+}
+
+/// Whether the cluster itself creates `topic`, whose name starts with `__`.
+fn is_built_in(topic: &str) -> bool {
+    topic.starts_with("__keld_")
+        || [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC, METADATA_TOPIC].contains(&topic)
 }
 
 /// Names a cluster-wide option that is not restored. `None` if it records an operation in progress.

@@ -70,6 +70,7 @@ fn only_the_owner_deletes_what_a_restore_adopted() {
     keld(&broker, &format!("topic create orders {TIERED} -c remote.copy.lag.ms=3600000"));
     keld(&broker, "config set brokers min.insync.replicas=2 keld.remote.roll.ms=7200000");
     keld(&broker, "config set brokers message.max.bytes=2000000");
+    keld(&broker, "topic create __heartbeats");
     write(&broker, "orders", 0..20);
     keld(&broker, "restore --flush");
     let checked = report(&broker, "restore --check");
@@ -80,7 +81,11 @@ fn only_the_owner_deletes_what_a_restore_adopted() {
     let other = drill.bootstrap();
     keld(&other, "config set brokers message.max.bytes=3000000");
     let warnings = report(&other, "restore")["warnings"].to_string();
-    for expected in ["--take-over", "other values: broker option message.max.bytes=2000000"] {
+    for expected in [
+        "--take-over",
+        "other values: broker option message.max.bytes=2000000",
+        "topic __heartbeats",
+    ] {
         assert!(warnings.contains(expected), "{warnings}");
     }
     let options = keld(&other, "config get brokers");
