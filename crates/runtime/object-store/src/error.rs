@@ -23,6 +23,9 @@ const DENIED_REASONS: [&str; 6] = [
 /// Substrings of an object store's error message that indicate a full disk or an exhausted quota.
 const FULL_REASONS: [&str; 4] = ["HTTP 507", "QuotaExceeded", "No space left", "uota exceeded"];
 
+/// The error codes of S3 and Azure for an object in an archive tier. S3's comes with HTTP 403.
+const ARCHIVED_REASONS: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
+
 /// The reason why an object store cannot be opened, or why an operation on it failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StoreError {
@@ -93,6 +96,9 @@ impl StoreError {
         // Failed listings have no variant of their own, so the status decides.
         if FULL_REASONS.iter().any(|part| reason.contains(part)) {
             Self::Full { location, reason }
+        } else if ARCHIVED_REASONS.iter().any(|part| reason.contains(part)) {
+            let advice = "the object is archived: restore it, and remove the lifecycle rule";
+            Self::Failed { location, reason: format!("{reason} ({advice})") }
         } else if DENIED_REASONS.iter().any(|part| reason.contains(part)) {
             Self::Denied { location, reason }
         } else {

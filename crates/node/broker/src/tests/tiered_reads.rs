@@ -320,7 +320,7 @@ fn a_missing_or_damaged_object_is_reported_and_its_records_are_not_skipped() {
 }
 
 #[test]
-fn a_missing_object_is_found_without_a_consumer() {
+fn a_missing_or_truncated_object_is_found_without_a_consumer() {
     let tiered = Tiered::filled(&[("remote.log.manager.task.interval.ms", "10000")]);
     let mut objects = tiered.bucket.objects().into_iter();
     let (key, bytes) = objects.find(|(key, _)| key.ends_with(".indexes")).unwrap();
@@ -328,6 +328,14 @@ fn a_missing_object_is_found_without_a_consumer() {
     tiered.world.run_for(Duration::from_secs(601));
     let (kind, message) = tiered.fault().unwrap();
     assert!(kind == FaultKind::ObjectMissing && message.contains(&key), "{message}");
+
+    tiered.bucket.replace(&key, bytes);
+    let key = key.replace(".indexes", ".log");
+    let bytes = tiered.bucket.objects()[&key].clone();
+    tiered.bucket.replace(&key, bytes.slice(..100));
+    tiered.world.run_for(Duration::from_secs(601));
+    let (kind, message) = tiered.fault().unwrap();
+    assert!(kind == FaultKind::ObjectDamaged && message.contains(&key), "{message}");
 
     tiered.bucket.replace(&key, bytes);
     tiered.world.run_for(Duration::from_secs(601));

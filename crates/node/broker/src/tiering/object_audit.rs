@@ -1,6 +1,6 @@
-//! Finds remote segments whose objects are missing, before a consumer or a restore needs them.
+//! Finds remote segments whose objects are missing or cut short, before a consumer or a restore needs them.
 //!
-//! A partition's leader lists its directories in the store, and downloads nothing.
+//! A partition's leader lists its directories in the store, and downloads no records.
 
 use super::fault_status::{FaultSlot, PartitionWork};
 use super::shared_handles::RemoteStorage;
@@ -8,14 +8,18 @@ use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_diagnostics::FaultKind;
 use keld_object_store::{ObjectStore, StoreError};
 use keld_replication::{Partition, Role};
-use keld_tiering::{ObjectKind, RemotePartition, RemoteSegment, SegmentState};
-use std::collections::BTreeSet;
+use keld_tiering::{Manifest, ObjectKind, RemotePartition, RemoteSegment, SegmentState};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The time between two audits while nothing is missing. Each costs one listing per partition.
 const INTERVAL: Duration = Duration::from_secs(3600);
 /// The time before the first audit, and after one that failed or found something missing.
 const SHORT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The maximum number of manifests that one partition's audit reads. Only a segment whose object
+/// has another size needs one, but so does every segment that Aiven's plugin compressed.
+const MANIFEST_READS_MAX: u32 = 16;
 
 /// Audits the tiered partitions that this broker leads. Never returns.
 pub(super) async fn run(remote: &RemoteStorage, partitions: &PartitionTable) {
@@ -26,12 +30,14 @@ pub(super) async fn run(remote: &RemoteStorage, partitions: &PartitionTable) {
         interval = INTERVAL;
         for replica in partitions.partitions().iter().filter(|replica| replica.is_tiered()) {
             let slot = FaultSlot::Partition(replica.id(), PartitionWork::Audit);
-            match first_missing(remote, replica).await {
+            match first_fault(remote, replica).await {
                 Ok(None) => remote.faults.clear(slot),
-                Ok(Some(key)) => {
+                Ok(Some((kind, key))) => {
                     let location = remote.store.location(&key);
-                    let message = format!("{}: {location} is missing", replica.topic_partition());
-                    remote.faults.report(slot, FaultKind::ObjectMissing, message);
+                    let is_missing = kind == FaultKind::ObjectMissing;
+                    let problem = if is_missing { "is missing" } else { "has the wrong size" };
+                    let message = format!("{}: {location} {problem}", replica.topic_partition());
+                    remote.faults.report(slot, kind, message);
                     interval = SHORT_INTERVAL;
                 }
                 // The store reports its own faults.
@@ -41,11 +47,11 @@ pub(super) async fn run(remote: &RemoteStorage, partitions: &PartitionTable) {
     }
 }
 
-/// The key of the first object that the store lacks of a leader's live segments.
-async fn first_missing(
+/// The first object of a leader's live segments that is missing or has the wrong size.
+async fn first_fault(
     remote: &RemoteStorage,
     replica: &Partition,
-) -> Result<Option<String>, StoreError> {
+) -> Result<Option<(FaultKind, String)>, StoreError> {
     let is_leader = matches!(replica.role(), Role::Leader(_));
     let offsets = replica.offsets().filter(|_| is_leader && !remote.store.is_wrong_store());
     let Some(offsets) = offsets else { return Ok(None) };
@@ -57,26 +63,51 @@ async fn first_missing(
     let segments: Vec<RemoteSegment> = segments.unwrap_or_default();
 
     let mut listed = BTreeSet::new();
-    let mut stored = BTreeSet::new();
+    let mut sizes = BTreeMap::new();
+    let mut manifest_reads = 0;
     for segment in &segments {
         for kind in [ObjectKind::Log, ObjectKind::Indexes, ObjectKind::Manifest] {
             let key = segment.key(&partition, kind);
             let directory = key.rsplit_once('/').map_or("", |(directory, _)| directory);
             if listed.insert(directory.to_owned()) {
                 let objects = remote.store.list(directory, "").await?;
-                stored.extend(objects.into_iter().map(|it| format!("{directory}/{}", it.name)));
+                sizes.extend(
+                    objects.iter().map(|it| (format!("{directory}/{}", it.name), it.bytes)),
+                );
             }
-            if stored.contains(&key) {
-                continue;
-            }
+
+            let fault = match sizes.get(&key).copied() {
+                None => FaultKind::ObjectMissing,
+                Some(bytes)
+                    if kind == ObjectKind::Log
+                        && bytes != u64::from(segment.size_bytes)
+                        && manifest_reads < MANIFEST_READS_MAX =>
+                {
+                    manifest_reads += 1;
+                    let manifest_key = segment.key(&partition, ObjectKind::Manifest);
+                    let expected = stored_size(remote, &manifest_key).await?;
+                    if expected.is_none_or(|expected| expected == bytes) {
+                        continue;
+                    }
+                    FaultKind::ObjectDamaged
+                }
+                Some(_) => continue,
+            };
 
             // Retention may have deleted the segment meanwhile.
             let state =
                 remote.metadata.with_index(partition.id, |it| Some(it.get_same(segment)?.state));
             if state == Ok(Some(SegmentState::CopyFinished)) {
-                return Ok(Some(key));
+                return Ok(Some((fault, key)));
             }
         }
     }
     Ok(None)
+}
+
+/// The size of a segment's `.log` object according to the manifest `key`, if that is readable.
+async fn stored_size(remote: &RemoteStorage, key: &str) -> Result<Option<u64>, StoreError> {
+    let content = remote.store.get(key, None).await?;
+    let manifest = content.and_then(|bytes| Manifest::parse(&bytes).ok());
+    Ok(manifest.and_then(|it| Some(it.chunk_at(it.size_bytes().saturating_sub(1))?.stored.end)))
 }

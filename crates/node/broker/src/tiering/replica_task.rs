@@ -317,7 +317,10 @@ impl ReplicaTasks {
                     remote.request_recovery(partition.id, RecoveryCause::MissingMetadata);
                 }
                 let name = round.replica.topic_partition();
-                let message = format!("{name}: no local or remote segment has offset {offset}");
+                let message = format!(
+                    "{name}: no local or remote segment has offset {offset}; the leader searches \
+                     the store every 10 minutes, so wait that long before you give up records"
+                );
                 remote.faults.report(slot, FaultKind::ObjectMissing, message);
                 return Ok(());
             }
