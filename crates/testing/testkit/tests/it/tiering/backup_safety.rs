@@ -13,8 +13,7 @@ use anyhow::{Context, ensure};
 use keld_testkit::{
     Broker, ClusterPlan, NodeOptions, NodePlan, Roles, TestCluster, TestNode, eventually, setup,
 };
-use keld_wire::messages::delete_topics_request::DeleteTopicState;
-use keld_wire::messages::{DeleteTopicsRequest, ElectLeadersRequest};
+use keld_wire::messages::ElectLeadersRequest;
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
@@ -132,12 +131,11 @@ fn an_empty_directory_is_not_taken_for_the_store() {
     assert_has(&broker, "orders", 0..20);
 
     // The segment metadata is rebuilt from the manifests.
-    let topic =
-        DeleteTopicState { name: Some("__remote_log_metadata".into()), ..Default::default() };
-    let request =
-        DeleteTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-    let deleted = keld_testkit::ask(&broker, request).expect("a response");
-    assert!(deleted.responses[0].error_code.is_none(), "{deleted:?}");
+    let mut delete = Command::new(setup::keld_binary().expect("the binary"));
+    delete.args(["topic", "delete", "__remote_log_metadata", "--force", "-b", &broker]);
+    let output = delete.output().expect("it runs");
+    let warning = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && warning.contains("all tiered topics"), "{warning}");
     assert_has(&broker, "orders", 0..20);
     await_no_problem(&broker);
 }

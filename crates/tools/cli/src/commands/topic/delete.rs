@@ -55,6 +55,12 @@ pub(super) async fn delete(terminal: &mut Terminal, env: &Env, arguments: Delete
     let Delete { names, if_exists, purge, force, connect, shown } = arguments;
     let what = format!("{} {}", if purge { "purge" } else { "delete" }, names.join(", "));
     let names = topics::names(&names)?;
+    if names.iter().any(|name| name.as_str() == "__remote_log_metadata") {
+        terminal.error(
+            "warning: __remote_log_metadata lists the segments of all tiered topics; without it, \
+             their remote records are unreadable until the leaders have rebuilt it from the store",
+        );
+    }
     match force {
         true => connect.confirm(terminal, &what)?,
         false => connect.confirm_on_any_cluster(terminal, &what)?,
