@@ -20,6 +20,7 @@ mod no_silent_success;
 mod operations_docs;
 mod record_search;
 mod redrive;
+mod skip_record;
 mod sql_executable;
 mod topic_rename;
 mod topics;

@@ -8,6 +8,7 @@ mod lag_sampling;
 mod most_lagging;
 mod redrive;
 mod reset_offsets;
+mod skip;
 
 use keld_client::Admin;
 use keld_types::{GroupId, TopicPartition};
@@ -27,6 +28,7 @@ pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
 pub use self::reset_offsets::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset,
 };
+pub use self::skip::{SkipRequest, UnreadRecord};
 use crate::command_error::Failure;
 use crate::shared_reports::Partial;
 

@@ -8,6 +8,7 @@ mod certificate_expiry;
 pub mod cluster;
 mod config_units;
 pub mod configs;
+mod decoded_batches;
 pub mod delay_diagnosis;
 mod diagnostics;
 pub mod embedded_schema_registry;

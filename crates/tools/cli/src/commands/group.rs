@@ -1,5 +1,7 @@
 //! `keld group`: members, offsets, lag and diagnosis for all group types.
 
+mod skip;
+
 use clap::{Args, Subcommand};
 use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel};
@@ -26,6 +28,7 @@ Examples:
   keld group reset billing orders --to 2026-05-01T00:00:00Z --execute
   keld group reset billing orders --to 2h                    # replay the last two hours
   keld group reset billing orders -p 3 --to -10              # replay the last ten records of one partition
+  keld group skip billing orders -p 3                        # show the record at which it is stuck
   keld group letters                                         # list dead-letter queues
   keld group redrive workers --to-source                     # republish dead-letter records
   keld group delete billing";
@@ -90,6 +93,8 @@ pub(super) enum Group {
     },
     /// Reset the offsets of an inactive group. Only a preview without `--execute`.
     Reset(Reset),
+    /// Skip the record at which a group is stuck. Only a preview without `--execute`.
+    Skip(skip::Skip),
     /// List share groups that have a dead-letter queue, with their pending record counts.
     Letters {
         #[command(flatten)]
@@ -182,8 +187,11 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
         }
         Group::Explain { group, lag_args, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
-            let diagnosis = groups::explain(&admin, &group, &lag_args.options()).await?;
+            let options = lag_args.options();
+            let mut diagnosis = groups::explain(&admin, &group, &options).await?;
+            let warnings = diagnosis.read_stuck_records(&admin, options.isolation).await;
             print_diagnosis(terminal, shown.form(), &diagnosis);
+            warnings.iter().for_each(|warning| terminal.error(warning));
         }
         Group::Lag { group, connect, shown, watch } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
@@ -202,6 +210,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             print_list(terminal, shown.form(), &columns, &members);
         }
         Group::Reset(args) => reset(terminal, env, args).await?,
+        Group::Skip(args) => Box::pin(skip::run(terminal, env, args)).await?,
         Group::Letters { connect, shown } => {
             let queues = groups::dead_letter_queues(&connect.admin(env)?).await?;
             if queues.is_empty() && shown.form() == OutputFormat::Table {
@@ -274,7 +283,7 @@ fn print_diagnosis(terminal: &mut Terminal, form: OutputFormat, diagnosis: &Diag
     if form == OutputFormat::Json {
         return terminal.report(diagnosis);
     }
-    let Diagnosis { group, lag, findings } = diagnosis;
+    let Diagnosis { group, lag, findings, records, .. } = diagnosis;
     if findings.is_empty() {
         terminal.line(match lag {
             0 => format!("{group} has no lag"),
@@ -284,6 +293,9 @@ fn print_diagnosis(terminal: &mut Terminal, form: OutputFormat, diagnosis: &Diag
     for finding in findings {
         terminal.line(&finding.what);
         terminal.line(format!("  next: {}", finding.next));
+    }
+    for record in records {
+        skip::print_unread(terminal, record);
     }
 }
 

@@ -36,8 +36,12 @@ use self::pending_offsets::PendingOffsets;
 use super::group_types::check_exists;
 use super::lag::LagOptions;
 use super::lag_sampling::{GroupSample, SAMPLE_INTERVAL, Unread, resample};
+use super::skip::{SkipRequest, UnreadRecord};
 use crate::command_error::Failure;
 use crate::hanging_transactions;
+
+/// The most stalled partitions whose first unread record is shown.
+const STUCK_RECORDS_MAX: usize = 3;
 
 /// A group's lag and its causes.
 #[derive(Clone, Debug, Serialize)]
@@ -49,6 +53,37 @@ pub struct Diagnosis {
     /// The causes of the group's lag, most significant first. Empty if the group is making
     /// progress.
     pub findings: Vec<Finding>,
+    /// The records at which the group may be stuck, after [`Self::read_stuck_records`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub records: Vec<UnreadRecord>,
+    /// The stalled partitions of a group that reads each partition in order.
+    #[serde(skip)]
+    stalled: Vec<TopicPartition>,
+}
+
+impl Diagnosis {
+    /// Reads the first unread record of the first stalled partitions. Returns a warning for each
+    /// one that cannot be read, for example without the READ permission.
+    pub async fn read_stuck_records(
+        &mut self,
+        admin: &Admin,
+        isolation: IsolationLevel,
+    ) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for partition in self.stalled.iter().take(STUCK_RECORDS_MAX) {
+            let group = GroupId::new(self.group.as_str());
+            let request =
+                SkipRequest { group, partition: partition.clone(), offset: None, isolation };
+            match request.record(admin).await {
+                Ok(record) => self.records.extend(record),
+                Err(failure) => warnings.push(format!(
+                    "warning: cannot show the first unread record of {partition}: {}",
+                    failure.message()
+                )),
+            }
+        }
+        warnings
+    }
 }
 
 /// A cause of consumer lag, and the suggested next step for the user.
@@ -144,7 +179,12 @@ pub async fn explain(
 ) -> Result<Diagnosis, Failure> {
     let symptoms = gather(admin, group.clone(), options).await?;
     let (lag, findings) = (symptoms.now.lag(options.isolation), diagnose::findings(&symptoms));
-    Ok(Diagnosis { group: group.to_string(), lag, findings })
+
+    let stalls = findings.iter().filter(|finding| {
+        matches!(finding.kind, "record" | "member" | "standing") && !symptoms.now.is_share_group()
+    });
+    let stalled = stalls.flat_map(|finding| finding.partitions.iter().cloned()).collect();
+    Ok(Diagnosis { group: group.to_string(), lag, findings, records: Vec::new(), stalled })
 }
 
 async fn gather(admin: &Admin, group: GroupId, options: &LagOptions) -> Result<Symptoms, Failure> {
