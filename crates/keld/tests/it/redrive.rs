@@ -1,8 +1,9 @@
-//! `keld group redrive` produces each dead-letter record once, also when runs overlap or fail.
+//! A redrive produces each dead-letter record once, also when runs overlap or fail.
 
 use std::process::{Command, Stdio};
 
 use crate::link_offset_sync::{produce, run, wait_for};
+use crate::record_search::{self, ok};
 use crate::{Dev, KELD, keld, text};
 
 const REDRIVE: &str = "group redrive workers --to-source";
@@ -72,4 +73,47 @@ fn a_run_that_failed_halfway_is_completed_without_duplicates() {
     assert_eq!(run(&dev, REDRIVE), "republished 1 record to mail\n");
     assert_eq!(values(&dev, "jobs"), ["0", "1", "2", "0", "1", "2"]);
     assert_eq!(values(&dev, "mail"), ["0", "0"]);
+}
+
+#[test]
+fn dead_letters_of_pipes_connect_and_spring_return_to_their_partitions_once() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders failed -p 2", "");
+    ok(&dev, "produce orders -p 1", "original\n");
+    ok(&dev, "group reset audit orders --to latest --execute", "");
+
+    let connector = |topic: &str| {
+        let headers = [format!("topic={topic}"), "partition=1".to_owned(), "offset=0".to_owned()];
+        let headers = headers.map(|header| format!("-H __connect.errors.{header}")).join(" ");
+        format!("produce failed -p 0 {headers}")
+    };
+    ok(&dev, &connector("orders"), "transformed by a pipe\n");
+    ok(&dev, &format!("{} -H __connect.errors.task.id=0", connector("orders")), "connect\n");
+    ok(&dev, &connector("deleted"), "lost\n");
+    let spring = serde_json::json!({ "value": "spring", "headers": [
+        { "key": "trace", "value": "7" },
+        { "key": "kafka_dlt-original-topic", "value": "orders" },
+        { "key": "kafka_dlt-original-partition", "value_hex": "00000001" },
+        { "key": "kafka_dlt-original-offset", "value_hex": "0000000000000000" },
+        { "key": "kafka_dlt-exception-message", "value": "failed" },
+    ] });
+    ok(&dev, "produce failed -p 0 -J", &spring.to_string());
+    ok(&dev, "produce failed -p 0", "no headers\n");
+
+    let preview = record_search::run(&dev, &["topic", "redrive", "failed"], b"");
+    let notes = text(&preview.stderr);
+    assert_eq!(text(&preview.stdout), "would republish 3 records to orders\n", "{notes}");
+    assert!(notes.contains("1 record that the source topics no longer have, and 1 record without"));
+    assert!(notes.contains("receive the records again: audit\n"), "{notes}");
+    assert_eq!(values(&dev, "orders"), ["original"]);
+
+    let redrive = "topic redrive failed --execute";
+    assert_eq!(ok(&dev, redrive, ""), "republished 3 records to orders\n");
+    assert_eq!(ok(&dev, redrive, ""), "no new dead-letter records in failed\n");
+    assert_eq!(
+        ok(&dev, "consume orders -p 1 -o beginning -e -f %s(%h)", ""),
+        "original()original()connect()spring(trace=7)"
+    );
+    assert!(!ok(&dev, "topic list", "").contains("deleted"));
 }

@@ -24,7 +24,7 @@ pub use self::lag::{
 };
 pub(crate) use self::most_lagging::backlogs;
 pub(crate) use self::redrive::is_progress_group;
-pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
+pub use self::redrive::{RedriveReport, RedrivenTopic, redrive, redrive_topic};
 pub use self::reset_offsets::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset,
 };

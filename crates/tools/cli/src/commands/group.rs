@@ -14,6 +14,7 @@ use keld_ops::groups::{
     ResetRequest,
 };
 use keld_ops::text_formatting::plural;
+use keld_ops::topics::consumer_groups::redelivery_notes;
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::stdio::Terminal;
 
@@ -223,8 +224,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             }
         }
         Group::Redrive { group, to_source: _, connect, shown } => {
-            let report = groups::redrive(&connect.admin(env)?, &group).await?;
-            print_redrive(terminal, shown.form(), &report);
+            let admin = connect.admin(env)?;
+            let report = groups::redrive(&admin, &group).await?;
+            print_redrive(terminal, shown.form(), &report, "republished");
+            for note in redelivery_notes(&admin, &report, Some(&group)).await {
+                terminal.error(note);
+            }
         }
         Group::Delete { groups, connect, shown } => {
             connect.confirm(terminal, &format!("delete group {}", groups.join(", ")))?;
@@ -311,7 +316,12 @@ fn print_lags(terminal: &mut Terminal, form: OutputFormat, lags: &OffsetLags) {
     );
 }
 
-fn print_redrive(terminal: &mut Terminal, form: OutputFormat, report: &RedriveReport) {
+pub(super) fn print_redrive(
+    terminal: &mut Terminal,
+    form: OutputFormat,
+    report: &RedriveReport,
+    verb: &str,
+) {
     match form {
         OutputFormat::Json => terminal.report(&report.topics),
         OutputFormat::Table if report.topics.is_empty() => {
@@ -320,7 +330,7 @@ fn print_redrive(terminal: &mut Terminal, form: OutputFormat, report: &RedriveRe
         OutputFormat::Table => {
             for sent in &report.topics {
                 let records = plural(sent.records, "record");
-                terminal.line(format!("republished {records} to {}", sent.topic));
+                terminal.line(format!("{verb} {records} to {}", sent.topic));
             }
         }
     }

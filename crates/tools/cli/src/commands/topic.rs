@@ -2,6 +2,7 @@
 
 mod backup;
 mod delete;
+mod redrive;
 mod tiering;
 mod usage;
 
@@ -29,6 +30,7 @@ Examples:
   keld topic set-replication-factor orders 3
   keld topic usage --watch                # disk usage and rates, largest first
   keld topic readers orders               # its consumer groups and their lag
+  keld topic redrive orders-dlt           # preview the dead-letter records to republish
   keld topic rename orders purchases
   keld topic copy orders orders-before
   keld topic trim orders --to 7d          # preview the records to delete
@@ -114,6 +116,9 @@ pub(super) enum Topic {
         #[command(flatten)]
         shown: OutputArgs,
     },
+    /// Republish the dead-letter records of a pipe, Kafka Connect or Spring. Only a preview without
+    /// `--execute`.
+    Redrive(redrive::Redrive),
     /// Rename a topic that has no active producers or consumers.
     #[command(after_help = RENAME_HELP)]
     Rename {
@@ -169,6 +174,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
     match verb {
         Topic::Save(save) => backup::save(terminal, env, save).await?,
         Topic::Load(load) => backup::load(terminal, env, load).await?,
+        Topic::Redrive(verb) => Box::pin(redrive::run(terminal, env, verb)).await?,
         Topic::Usage(usage) => usage::run(terminal, env, usage).await?,
         Topic::SetReplicationFactor(verb) => {
             reassign::set_replication_factor(terminal, env, verb).await?;

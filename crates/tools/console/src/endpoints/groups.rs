@@ -84,8 +84,12 @@ async fn reset(Call { admin, params }: Call) -> Handled {
 }
 
 async fn redrive(Call { admin, params }: Call) -> Handled {
-    let report = groups::redrive(&admin, group(&params)?.as_str()).await?;
-    reply_with_notes(report.topics, report.warning.into_iter().collect())
+    let group = group(&params)?;
+    let report = groups::redrive(&admin, group.as_str()).await?;
+    let mut notes =
+        topics::consumer_groups::redelivery_notes(&admin, &report, Some(group.as_str())).await;
+    notes.extend(report.warning);
+    reply_with_notes(report.topics, notes)
 }
 
 async fn delete(Call { admin, params }: Call) -> Handled {

@@ -1,37 +1,36 @@
-//! Republishes a share group's dead-letter records to their source partitions.
+//! Republishes dead-letter records to their source partitions: those of a share group, or those
+//! that pipes, Kafka Connect and Spring wrote to a topic (see `origin`).
 //!
-//! The consumer group `GROUP.redrive` stores the progress, so a second run continues where the
-//! first one ended. Concurrent runs are members of that group and work on different partitions.
+//! The consumer group `GROUP.redrive` or `TOPIC.topic.redrive` stores the progress, so a second run
+//! continues where the first one ended.
+//! Concurrent runs are members of that group and work on different partitions.
 //! Each batch is described in the committed offset's metadata before it is produced, so an
 //! interrupted batch is completed without duplicates (see `pending_batch`).
 
+mod origin;
 mod pending_batch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use bytes::Bytes;
 use keld_client::{
     Admin, Client, ClientError, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig,
-    ConsumerRecord, OffsetAndMetadata, OffsetReset, OffsetSpec, Producer, ProducerConfig,
-    ProducerRecord, SharedLog,
+    OffsetAndMetadata, OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
 };
-use keld_record::Header;
-use keld_types::{
-    ErrorCode, GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition,
-};
+use keld_record::Record;
+use keld_types::{ErrorCode, GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::command_error::{Failure, Outcome};
+use crate::decoded_batches;
 use crate::kafka_error_messages::kafka_message;
 use crate::text_formatting::{plural, shell_quote};
+use origin::Origin;
 use pending_batch::Intent;
 
 /// The group config that names the dead-letter topic.
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
-/// The prefix of the headers that describe a dead-letter record's origin.
-const ORIGIN_PREFIX: &str = "__dlq.errors.";
 /// The timeout for fetching the original of a dead-letter record from its source topic.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The session timeout of the consumer group that tracks which dead-letter records have been
@@ -46,6 +45,8 @@ const IDLE_WAIT: Duration = Duration::from_millis(200);
 const BATCH_RECORDS: usize = 500;
 /// The maximum number of bytes per fetch during a redrive of dead-letter records.
 const READ_BYTES: i32 = 1 << 20;
+/// Spring can write dead-letter records in transactions, and an aborted one is no dead letter.
+const LETTER_ISOLATION: IsolationLevel = IsolationLevel::ReadCommitted;
 
 /// The number of dead-letter records that were republished to one topic.
 #[derive(Clone, Debug, Serialize)]
@@ -56,8 +57,7 @@ pub struct RedrivenTopic {
     pub records: u64,
 }
 
-/// The result of a redrive, which republishes a share group's dead-letter records to their original
-/// topics.
+/// The result of a redrive, which republishes dead-letter records to their original topics.
 #[derive(Clone, Debug)]
 pub struct RedriveReport {
     /// The dead-letter topic that was read.
@@ -68,69 +68,38 @@ pub struct RedriveReport {
     pub warning: Option<String>,
 }
 
-/// The origin of a dead-letter record, from its headers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Origin {
-    group: String,
-    partition: TopicPartition,
-    offset: Offset,
-}
-
-impl Origin {
-    fn read(headers: &[Header]) -> Option<Self> {
-        let text = |name: &str| {
-            let is_it = |header: &&Header| {
-                header.key_text().strip_prefix(ORIGIN_PREFIX).is_some_and(|rest| rest == name)
-            };
-            let value = headers.iter().find(is_it)?.value.as_deref()?;
-            std::str::from_utf8(value).ok()
-        };
-        let partition = PartitionIndex::new(text("partition")?.parse().ok()?);
-        Some(Self {
-            group: text("group")?.to_owned(),
-            partition: TopicPartition::new(TopicName::new(text("topic")?), partition),
-            offset: Offset::new(text("offset")?.parse().ok()?),
-        })
-    }
-}
-
-/// Republishes the group's new dead-letter records to their source partitions.
+/// Republishes the share group's new dead-letter records to their source partitions.
 pub async fn redrive(admin: &Admin, group: &str) -> Result<RedriveReport, Failure> {
-    let client = admin.client();
     let topic = dead_letter_topic(admin, group).await?;
     let ends = ends(admin, &topic).await?;
-    // Fetch one batch at a time: only one record of it is needed.
-    let plain = ConsumerConfig {
-        create_topics: false,
-        partition_fetch_bytes_max: 1,
-        ..ConsumerConfig::default()
-    };
-    let mut run = Redrive {
-        group,
-        client,
-        admin,
-        sources: Consumer::new(client, plain)?,
-        producer: Producer::new(client, ProducerConfig::default())?,
-        last_timestamp: 0,
-        seen: BTreeSet::new(),
-        sent: BTreeMap::new(),
-        gone: 0,
-    };
+    let mut run = Redrive::new(admin, Some(group), progress_group(group))?;
     run.drain(&topic, &ends).await?;
-    let Redrive { producer, sent, gone, .. } = run;
-    producer.close(Duration::from_secs(30)).await?;
-    let topics = sent.into_iter();
-    let topics = topics.map(|(topic, records)| RedrivenTopic { topic: topic.to_string(), records });
-    let warning = (gone > 0).then(|| {
-        format!("warning: skipped {} that the source topics no longer have", plural(gone, "record"))
-    });
-    Ok(RedriveReport { dead_letter_topic: topic, topics: topics.collect(), warning })
+    run.finish(topic).await
 }
 
-/// The state of one run of the `redrive` command, which republishes a share group's dead-letter
-/// records.
+/// Republishes the new dead-letter records that pipes, Kafka Connect or Spring wrote to `topic`.
+/// Without `execute`, it only counts them.
+pub async fn redrive_topic(
+    admin: &Admin,
+    topic: &TopicName,
+    execute: bool,
+) -> Result<RedriveReport, Failure> {
+    let ends = ends(admin, topic).await?;
+    let mut run = Redrive::new(admin, None, progress_group(&format!("{topic}.topic")))?;
+    if execute {
+        run.drain(topic, &ends).await?;
+    } else {
+        run.count(&ends).await?;
+    }
+    run.finish(topic.clone()).await
+}
+
+/// The state of one run of a `redrive` command.
 struct Redrive<'a> {
-    group: &'a str,
+    /// The share group whose dead-letter records are republished, if they are a share group's.
+    share_group: Option<&'a str>,
+    /// The consumer group that stores the progress.
+    progress: GroupId,
     client: &'a Client,
     admin: &'a Admin,
     /// The consumer that fetches an original record from its source topic when the dead-letter
@@ -146,6 +115,10 @@ struct Redrive<'a> {
     /// The number of original records that could not be republished because their source topics no
     /// longer have them.
     gone: u64,
+    /// The number of records whose headers name no source record.
+    without_origin: u64,
+    /// The partition count of each source topic, or 0 if it does not exist.
+    partition_counts: BTreeMap<TopicName, usize>,
 }
 
 /// The part of one dead-letter partition whose records have not been republished yet.
@@ -158,7 +131,74 @@ struct Backlog {
     interrupted: Option<Intent>,
 }
 
-impl Redrive<'_> {
+impl<'a> Redrive<'a> {
+    fn new(
+        admin: &'a Admin,
+        share_group: Option<&'a str>,
+        progress: GroupId,
+    ) -> Result<Self, Failure> {
+        let client = admin.client();
+        // Fetch one batch at a time: only one record of it is needed.
+        let plain = ConsumerConfig {
+            create_topics: false,
+            partition_fetch_bytes_max: 1,
+            ..ConsumerConfig::default()
+        };
+        Ok(Self {
+            share_group,
+            progress,
+            client,
+            admin,
+            sources: Consumer::new(client, plain)?,
+            producer: Producer::new(client, ProducerConfig::default())?,
+            last_timestamp: 0,
+            seen: BTreeSet::new(),
+            sent: BTreeMap::new(),
+            gone: 0,
+            without_origin: 0,
+            partition_counts: BTreeMap::new(),
+        })
+    }
+
+    async fn finish(self, dead_letter_topic: TopicName) -> Result<RedriveReport, Failure> {
+        let Self { producer, sent, gone, without_origin, .. } = self;
+        producer.close(Duration::from_secs(30)).await?;
+
+        let skipped = [
+            (gone, "that the source topics no longer have"),
+            (without_origin, "without the origin headers of a sink pipe, Kafka Connect or Spring"),
+        ];
+        let skipped = skipped.into_iter().filter(|(count, _)| *count > 0);
+        let skipped: Vec<String> = skipped
+            .map(|(count, reason)| format!("{} {reason}", plural(count, "record")))
+            .collect();
+        let warning =
+            (!skipped.is_empty()).then(|| format!("warning: skipped {}", skipped.join(", and ")));
+
+        let topics = sent.into_iter();
+        let topics =
+            topics.map(|(topic, records)| RedrivenTopic { topic: topic.to_string(), records });
+        Ok(RedriveReport { dead_letter_topic, topics: topics.collect(), warning })
+    }
+
+    /// Counts the records that [`Self::drain`] would republish.
+    async fn count(&mut self, ends: &Ends) -> Outcome {
+        for mut backlog in self.backlogs(ends).await? {
+            while backlog.from < backlog.end {
+                let (letters, until) = self.read_batch(&backlog).await?;
+                let mut records = self.originals(letters).await?;
+                if let Some(intent) = backlog.interrupted.take() {
+                    intent.remove_produced(self.admin, &mut records).await?;
+                }
+                for record in records {
+                    *self.sent.entry(record.topic).or_default() += 1;
+                }
+                backlog.from = until;
+            }
+        }
+        Ok(())
+    }
+
     /// Republishes the records of the dead-letter `topic` up to the offsets `ends`. Returns once
     /// all of them have been handled, whether by this run or by a concurrent one.
     async fn drain(&mut self, topic: &TopicName, ends: &Ends) -> Outcome {
@@ -176,7 +216,7 @@ impl Redrive<'_> {
         }
         Err(Failure::failed(format!(
             "the coordinator rejected the session timeout of group {}",
-            progress_group(self.group)
+            self.progress
         ))
         .with_hint("set the brokers' group.min.session.timeout.ms to 45000 or less"))
     }
@@ -187,7 +227,7 @@ impl Redrive<'_> {
         session_timeout: Duration,
     ) -> Result<Consumer, ClientError> {
         let config = ConsumerConfig {
-            group: Some(progress_group(self.group)),
+            group: Some(self.progress.clone()),
             auto_commit: false,
             offset_reset: OffsetReset::Earliest,
             create_topics: false,
@@ -233,8 +273,7 @@ impl Redrive<'_> {
     async fn backlogs(&self, ends: &Ends) -> Result<Vec<Backlog>, Failure> {
         let wanted = ends.keys().map(|at| (at.clone(), OffsetSpec::Earliest)).collect();
         let starts = self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
-        let mut committed =
-            self.admin.list_group_offsets(&progress_group(self.group), None).await?;
+        let mut committed = self.admin.list_group_offsets(&self.progress, None).await?;
         let mut backlogs = Vec::new();
         for (partition, start) in starts {
             let (start, stored) = (start?.offset, committed.remove(&partition).transpose()?);
@@ -250,19 +289,7 @@ impl Redrive<'_> {
 
     async fn redrive_batch(&mut self, member: &mut Consumer, backlog: &Backlog) -> Outcome {
         let (letters, until) = self.read_batch(backlog).await?;
-        let mut records = Vec::new();
-        for letter in letters {
-            let origin = Origin::read(&letter.headers).filter(|origin| origin.group == self.group);
-            let Some(origin) = origin else { continue };
-            let mut hasher = DefaultHasher::new();
-            (&letter.key, &letter.value).hash(&mut hasher);
-            if self.seen.insert((origin.partition.clone(), origin.offset, hasher.finish())) {
-                match original(&mut self.sources, self.admin, letter, &origin).await? {
-                    Some(record) => records.push(record),
-                    None => self.gone += 1,
-                }
-            }
-        }
+        let mut records = self.originals(letters).await?;
         let intent = match backlog.interrupted {
             Some(intent) => {
                 intent.remove_produced(self.admin, &mut records).await?;
@@ -291,25 +318,116 @@ impl Redrive<'_> {
         Ok(member.commit_offsets(&commit(until, String::new())).await?)
     }
 
+    /// Returns the records to republish for `letters`, and counts the ones that have none.
+    async fn originals(&mut self, letters: Vec<Record>) -> Result<Vec<ProducerRecord>, Failure> {
+        let mut records = Vec::new();
+        for letter in letters {
+            let origin = match self.share_group {
+                Some(group) => Origin::of_share_group(&letter, group),
+                None => Origin::of_application(&letter),
+            };
+            let Some(origin) = origin else {
+                // Share groups can have a dead-letter topic in common.
+                self.without_origin += u64::from(self.share_group.is_none());
+                continue;
+            };
+
+            let mut hasher = DefaultHasher::new();
+            (&letter.key, &letter.value).hash(&mut hasher);
+            if self.seen.insert((origin.partition.clone(), origin.offset, hasher.finish())) {
+                match self.original(letter, &origin).await? {
+                    Some(record) => records.push(record),
+                    None => self.gone += 1,
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    /// Returns the record that `letter` stands for: its copy, or else the one in the source topic.
+    async fn original(
+        &mut self,
+        letter: Record,
+        origin: &Origin,
+    ) -> Result<Option<ProducerRecord>, Failure> {
+        let TopicPartition { topic, partition } = &origin.partition;
+        let is_share_copy = origin.is_copy && self.share_group.is_some();
+        if !is_share_copy && !self.exists(&origin.partition).await? {
+            return Ok(None);
+        }
+
+        let (key, value, mut headers) = if origin.is_copy {
+            (letter.key, letter.value, letter.headers)
+        } else {
+            let all = IsolationLevel::ReadUncommitted;
+            let mut bounds = Vec::new();
+            for spec in [OffsetSpec::Earliest, OffsetSpec::Latest] {
+                let wanted = [(origin.partition.clone(), spec)].into();
+                for found in self.admin.list_offsets(&wanted, all).await?.into_values() {
+                    bounds.push(found?.offset);
+                }
+            }
+            if !matches!(bounds[..], [start, end] if (start..end).contains(&origin.offset)) {
+                return Ok(None);
+            }
+
+            self.sources.assign([origin.partition.clone()])?;
+            self.sources.seek(&origin.partition, origin.offset)?;
+            let found = self.sources.poll(READ_TIMEOUT).await?.into_iter().next();
+            let Some(found) = found.filter(|found| found.offset == origin.offset) else {
+                return Ok(None);
+            };
+            (found.key, found.value, found.headers)
+        };
+        headers.retain(|header| !origin.is_failure_header(header));
+        let partition = Some(*partition);
+        Ok(Some(ProducerRecord {
+            topic: topic.clone(),
+            partition,
+            timestamp: None,
+            key,
+            value,
+            headers,
+        }))
+    }
+
+    async fn exists(&mut self, partition: &TopicPartition) -> Result<bool, Failure> {
+        let topic = &partition.topic;
+        if !self.partition_counts.contains_key(topic) {
+            let described = self.admin.describe_topics(std::slice::from_ref(topic)).await?;
+            let missing =
+                [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::INVALID_TOPIC_EXCEPTION];
+            let count = match described.into_values().next() {
+                Some(Ok(found)) => found.partitions.len(),
+                Some(Err(error)) if !missing.contains(&error.code) => {
+                    return Err(Failure::of_topic(topic, &error));
+                }
+                _ => 0,
+            };
+            self.partition_counts.insert(topic.clone(), count);
+        }
+        let count = self.partition_counts.get(topic).copied().unwrap_or(0);
+        Ok(usize::try_from(partition.partition.get()).is_ok_and(|index| index < count))
+    }
+
     /// Reads the next batch of dead-letter records to republish, and returns it with the offset
     /// that follows it. A batch that an earlier run left unfinished is read with the same bounds as
     /// then.
-    async fn read_batch(
-        &self,
-        backlog: &Backlog,
-    ) -> Result<(Vec<ConsumerRecord>, Offset), Failure> {
-        let log = SharedLog::sharing(self.client, backlog.partition.clone(), READ_BYTES);
+    async fn read_batch(&self, backlog: &Backlog) -> Result<(Vec<Record>, Offset), Failure> {
         let mut until = backlog.interrupted.map_or(backlog.end, |intent| intent.until);
         let (mut letters, mut next) = (Vec::new(), backlog.from);
         while next < until {
-            let read = log.read(next, IDLE_WAIT).await?;
-            if read.next <= next {
+            let (batches, after) =
+                decoded_batches::read(self.admin, &backlog.partition, next, LETTER_ISOLATION)
+                    .await?;
+            if after <= next {
                 let partition = &backlog.partition;
                 return Err(Failure::failed(format!("{partition} ends at {next}, before {until}"))
                     .with_hint("its leader may have changed; run the command again"));
             }
-            next = read.next;
-            letters.extend(read.records.into_iter().filter(|letter| letter.offset < until));
+            next = after;
+            let records = batches.into_iter().flat_map(|batch| batch.records);
+            letters.extend(records.filter(|letter| letter.offset < until));
             if backlog.interrupted.is_none() {
                 until = letters.get(BATCH_RECORDS).map_or(next.min(until), |first| first.offset);
                 letters.truncate(BATCH_RECORDS);
@@ -358,61 +476,6 @@ async fn ends(
             wanted.insert(partition, OffsetSpec::Latest);
         }
     }
-    let found = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+    let found = admin.list_offsets(&wanted, LETTER_ISOLATION).await?;
     found.into_iter().map(|(partition, result)| Ok((partition, result?.offset))).collect()
-}
-
-/// Returns the original record that a dead-letter record refers to. It uses the copy in the
-/// dead-letter record if there is one, and fetches from the source topic if there is not.
-async fn original(
-    sources: &mut Consumer,
-    admin: &Admin,
-    letter: ConsumerRecord,
-    origin: &Origin,
-) -> Result<Option<ProducerRecord>, Failure> {
-    let record = |key: Option<Bytes>, value: Option<Bytes>, mut headers: Vec<Header>| {
-        headers.retain(|header| !header.key_text().starts_with(ORIGIN_PREFIX));
-        ProducerRecord {
-            partition: Some(origin.partition.partition),
-            timestamp: None,
-            key,
-            value,
-            headers,
-            ..ProducerRecord::new(origin.partition.topic.clone(), Bytes::new())
-        }
-    };
-    if letter.key.is_some() || letter.value.is_some() {
-        return Ok(Some(record(letter.key, letter.value, letter.headers)));
-    }
-    let wanted = [(origin.partition.clone(), OffsetSpec::Earliest)].into();
-    let starts = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
-    let start = match starts.into_values().next() {
-        Some(Err(error)) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => None,
-        other => other.transpose()?,
-    };
-    if start.is_none_or(|start| start.offset > origin.offset) {
-        return Ok(None);
-    }
-    sources.assign([origin.partition.clone()])?;
-    sources.seek(&origin.partition, origin.offset)?;
-    let found = sources.poll(READ_TIMEOUT).await?.into_iter().next();
-    let found = found.filter(|found| found.offset == origin.offset);
-    Ok(found.map(|found| record(found.key, found.value, found.headers)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_origin_is_read_from_the_headers() {
-        let mut headers = vec![Header::new("x", "1")];
-        assert_eq!(Origin::read(&headers), None);
-        for (name, text) in [("topic", "t"), ("partition", "2"), ("offset", "7"), ("group", "g")] {
-            headers.push(Header::new(format!("{ORIGIN_PREFIX}{name}"), text));
-        }
-        let origin = Origin::read(&headers).expect("complete");
-        assert_eq!((origin.group.as_str(), origin.offset), ("g", Offset::new(7)));
-        assert_eq!(origin.partition.to_string(), "t-2");
-    }
 }

@@ -12,7 +12,7 @@ use keld_wire::messages::offset_fetch_request::{
 use serde::Serialize;
 
 use crate::command_error::Failure;
-use crate::groups::{described, is_consumed};
+use crate::groups::{RedriveReport, described, is_consumed};
 use crate::start_positions::bounds;
 
 /// Maximum number of groups queried concurrently.
@@ -56,6 +56,36 @@ pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, 
 /// Returns the note that is shown when no group consumes `topic`.
 pub fn none_found(topic: &TopicName) -> String {
     format!("no group consumes topic {topic} or has committed offsets for it")
+}
+
+/// Returns a note for each topic of a redrive, with the groups that receive its records again.
+/// `intended` is the group for which they are republished, if that is known.
+pub async fn redelivery_notes(
+    admin: &Admin,
+    report: &RedriveReport,
+    intended: Option<&str>,
+) -> Vec<String> {
+    let mut notes = Vec::new();
+    for redriven in &report.topics {
+        let topic = TopicName::new(redriven.topic.as_str());
+        match find(admin, &topic).await {
+            Ok(readers) => {
+                let groups = readers.iter().map(|reader| reader.group.group.as_str());
+                let groups: Vec<&str> = groups.filter(|group| Some(*group) != intended).collect();
+                if !groups.is_empty() {
+                    let groups = groups.join(", ");
+                    notes.push(format!(
+                        "note: these groups of {topic} receive the records again: {groups}"
+                    ));
+                }
+            }
+            Err(failure) => notes.push(format!(
+                "warning: cannot list the groups of {topic} that receive the records again: {}",
+                failure.message()
+            )),
+        }
+    }
+    notes
 }
 
 /// A group that consumes a topic or has offsets for it.
