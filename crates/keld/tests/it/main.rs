@@ -23,6 +23,7 @@ mod redrive;
 mod skip_record;
 mod sql_executable;
 mod topic_rename;
+mod topic_repartition;
 mod topics;
 mod user_errors;
 

@@ -3,6 +3,9 @@
 //! Java clients and Keld hash keys with murmur2, but librdkafka's default is CRC-32. A tombstone
 //! deletes a key only in its own partition, so it must use the producers' partitioner.
 
+use std::time::Duration;
+
+use bytes::Bytes;
 use keld_client::{Admin, SharedLog, partition_for_key};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
@@ -13,6 +16,9 @@ use crate::start_positions::bounds;
 const SAMPLED_PARTITIONS_MAX: usize = 16;
 const SAMPLED_OFFSETS_MAX: i64 = 200;
 const SAMPLED_BYTES_MAX: i32 = 256 << 10;
+
+/// How long the sample for a warning may delay adding partitions.
+const GROWTH_SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A value of librdkafka's `partitioner` property.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +55,13 @@ impl Hash {
 }
 
 impl Partitioner {
+    /// The default partitioners of Java, librdkafka and Sarama.
+    pub(crate) const DEFAULTS: [Self; 3] = [
+        Self { hash: Hash::Murmur2, spreads_null_keys: true },
+        Self { hash: Hash::Crc32, spreads_null_keys: true },
+        Self { hash: Hash::Fnv1a, spreads_null_keys: true },
+    ];
+
     /// Parses the property's value.
     pub fn parse(name: &str) -> Result<Self, Failure> {
         let base = name.strip_suffix("_random");
@@ -81,22 +94,7 @@ pub async fn mismatch_warning(admin: &Admin, topic: &TopicName) -> Result<Option
         return Ok(None);
     }
 
-    let mut keys = Vec::new();
-    let filled = bounds(admin, topic).await?.into_iter().filter(|(_, (start, end))| start < end);
-    let filled: Vec<_> = filled.take(SAMPLED_PARTITIONS_MAX).collect();
-    for (index, (start, end)) in filled {
-        let index = PartitionIndex::new(index);
-        let partition = TopicPartition::new(topic.clone(), index);
-        let log = SharedLog::sharing(admin.client(), partition, SAMPLED_BYTES_MAX);
-        let from = Offset::new(start.max(end - SAMPLED_OFFSETS_MAX));
-        for record in log.read(from, std::time::Duration::ZERO).await?.records {
-            // Earlier tombstones may have gone astray themselves.
-            if let (Some(key), Some(_)) = (record.key, record.value) {
-                keys.push((key, index));
-            }
-        }
-    }
-
+    let keys = sample_keys(admin, topic).await?;
     let misplaced = |hash: Hash| {
         keys.iter().filter(|(key, index)| hash.partition(key, count) != Some(*index)).count()
     };
@@ -115,6 +113,48 @@ pub async fn mismatch_warning(admin: &Admin, topic: &TopicName) -> Result<Option
          key is in another partition than this command chooses; {remedy}",
         keys.len()
     )))
+}
+
+/// Samples the newest records of `topic`, and returns a warning for adding partitions if they have
+/// keys, or if that is unknown.
+pub async fn growth_warning(admin: &Admin, topic: &TopicName) -> Option<String> {
+    let clock = &admin.client().env().clock;
+    let keys = tokio::select! {
+        keys = sample_keys(admin, topic) => keys.ok(),
+        () = clock.sleep_until(clock.monotonic() + GROWTH_SAMPLE_TIMEOUT) => None,
+    };
+    let finding = match keys {
+        Some(keys) if keys.is_empty() => return None,
+        Some(_) => format!("the records of {topic} have keys, so"),
+        None => format!("the records of {topic} could not be sampled; if they have keys,"),
+    };
+    Some(format!(
+        "warning: {finding} many keys now go to another partition: their new records can be \
+         consumed before their old ones, and compaction does not remove the old ones"
+    ))
+}
+
+/// The keys of the newest records of `topic`, with their partitions.
+async fn sample_keys(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<Vec<(Bytes, PartitionIndex)>, Failure> {
+    let mut keys = Vec::new();
+    let filled = bounds(admin, topic).await?.into_iter().filter(|(_, (start, end))| start < end);
+    let filled: Vec<_> = filled.take(SAMPLED_PARTITIONS_MAX).collect();
+    for (index, (start, end)) in filled {
+        let index = PartitionIndex::new(index);
+        let partition = TopicPartition::new(topic.clone(), index);
+        let log = SharedLog::sharing(admin.client(), partition, SAMPLED_BYTES_MAX);
+        let from = Offset::new(start.max(end - SAMPLED_OFFSETS_MAX));
+        for record in log.read(from, Duration::ZERO).await?.records {
+            // Earlier tombstones may have gone astray themselves.
+            if let (Some(key), Some(_)) = (record.key, record.value) {
+                keys.push((key, index));
+            }
+        }
+    }
+    Ok(keys)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub mod delete_records;
 pub mod deleted;
 pub mod remote_waits;
 pub mod rename;
+pub mod repartition;
 mod system_topics;
 pub mod tiering;
 pub mod undelete;

@@ -10,9 +10,11 @@ use clap::{Args, Subcommand};
 use keld_client::Admin;
 use keld_env::Env;
 use keld_ops::command_error::Outcome;
+use keld_ops::partitioners::{Partitioner, growth_warning};
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::text_formatting::plural;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
+use keld_ops::topics::repartition::{RepartitionRequest, repartition};
 use keld_ops::topics::{self, CreateRequest, consumer_groups, copy, rename};
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
@@ -33,6 +35,7 @@ Examples:
   keld topic redrive orders-dlt           # preview the dead-letter records to republish
   keld topic rename orders purchases
   keld topic copy orders orders-before
+  keld topic copy orders orders-12 -p 12  # another partition count, with each key in order
   keld topic trim orders --to 7d          # preview the records to delete
   keld topic delete orders
   keld topic undelete orders              # during the grace period
@@ -87,7 +90,7 @@ pub(super) enum Topic {
         #[command(flatten)]
         shown: OutputArgs,
     },
-    /// Increase the number of partitions.
+    /// Increase the number of partitions. To keep the order of keys, use `keld topic copy`.
     Grow {
         /// Topic name.
         name: String,
@@ -137,6 +140,17 @@ pub(super) enum Topic {
         topic: String,
         /// Name of the new topic.
         to: String,
+        /// Number of partitions of the new topic. Keeps each key's order and translates the groups'
+        /// offsets. Stop the topic's clients first.
+        #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..=100_000))]
+        partitions: Option<i32>,
+        /// The producers' partitioner: murmur2_random (Java), consistent_random (librdkafka) or
+        /// fnv1a_random (Sarama) (default: detected from the keys).
+        #[arg(long, requires = "partitions")]
+        partitioner: Option<String>,
+        /// Let groups with lag consume some records again, if partitions are merged.
+        #[arg(long, requires = "partitions")]
+        allow_repeats: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -201,10 +215,12 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
         }
         Topic::Grow { name, partitions, connect, shown } => {
             let topic = topic_name(&name)?;
-            shown.done(
-                terminal,
-                &topics::grow(&connect.admin(env)?, &topic, partitions).await?.done,
-            );
+            let admin = connect.admin(env)?;
+            let warning = growth_warning(&admin, &topic).await;
+            shown.done(terminal, &topics::grow(&admin, &topic, partitions).await?.done);
+            if let Some(warning) = warning {
+                terminal.error(warning);
+            }
         }
         Topic::Delete(arguments) => delete::delete(terminal, env, arguments).await?,
         Topic::Undelete(arguments) => delete::undelete(terminal, env, arguments).await?,
@@ -224,10 +240,19 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             let report = rename::rename(&connect.admin(env)?, &from, &to, monitor).await?;
             shown.done(terminal, &report.done);
         }
-        Topic::Copy { topic, to, connect, shown } => {
+        Topic::Copy { topic, to, partitions, partitioner, allow_repeats, connect, shown } => {
             let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
             let monitor = &mut TerminalMonitor::new(terminal, env);
-            let report = copy::copy(&connect.admin(env)?, &from, &to, monitor).await?;
+            let admin = connect.admin(env)?;
+            let report = match partitions {
+                None => copy::copy(&admin, &from, &to, monitor).await?,
+                Some(partitions) => {
+                    let partitioner = partitioner.as_deref().map(Partitioner::parse).transpose()?;
+                    let request =
+                        RepartitionRequest { from, to, partitions, partitioner, allow_repeats };
+                    Box::pin(repartition(&admin, &request, monitor)).await?
+                }
+            };
             shown.done(terminal, &report.done);
         }
     }

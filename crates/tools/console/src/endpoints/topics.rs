@@ -1,5 +1,6 @@
 //! Endpoints that list, describe and change topics.
 
+use keld_ops::partitioners::growth_warning;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
 use keld_ops::topics::usage::{self, UsageRequest};
@@ -75,7 +76,8 @@ async fn create(Call { admin, params }: Call) -> Handled {
 async fn grow(Call { admin, params }: Call) -> Handled {
     let partitions = params.required("partitions")?;
     let topic = topic_name(&params.required::<String>("topic")?)?;
-    reply(topics::grow(&admin, &topic, partitions).await?)
+    let warning = growth_warning(&admin, &topic).await;
+    reply_with_notes(topics::grow(&admin, &topic, partitions).await?, warning.into_iter().collect())
 }
 
 async fn delete(Call { admin, params }: Call) -> Handled {

@@ -38,6 +38,13 @@ pub(crate) struct PartitionCursor {
     pub(super) skipped: i64,
 }
 
+impl PartitionCursor {
+    /// The cursor of a partition whose next record gets the offset `next`.
+    pub(crate) fn at(next: i64) -> Self {
+        Self { next, skipped: 0 }
+    }
+}
+
 /// A record batch that has been sent to the broker and not acknowledged yet.
 struct InFlight {
     partition: i32,

@@ -1,7 +1,7 @@
 //! Copies a topic with its replication factor, configs and schemas. A failed copy is deleted.
 
 mod offset_translation;
-mod schemas;
+pub(super) mod schemas;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,6 +36,8 @@ const DEFERRED_CONFIGS: [&str; 5] = [
 
 /// The committed offsets for a topic, by group.
 pub(super) type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
+
+type ConfigChanges = Vec<(String, ConfigOperation)>;
 
 /// A topic to copy, as it was when the copy began.
 #[derive(Debug)]
@@ -114,17 +116,13 @@ impl SourceTopic {
         monitor: &mut dyn Monitor,
     ) -> Result<Copied, Failure> {
         let mut stop = monitor.stop_handle()?;
-        let deferred = self.create(admin, to).await?;
+        let (topic, deferred) = self.definition(to);
+        create(admin, topic).await?;
 
         let fill = async {
             schemas::copy(admin, (&self.name, to), &self.configs, monitor).await?;
             let copied = self.copy_records(admin, to, committed, monitor).await?;
-            if !deferred.is_empty() {
-                let changes = BTreeMap::from([(resource(to), deferred)]);
-                for result in admin.alter_configs(&changes, false).await?.into_values() {
-                    result.map_err(|error| Failure::of_topic(to, &error))?;
-                }
-            }
+            alter(admin, to, deferred).await?;
             Ok(copied)
         };
         let copied = tokio::select! {
@@ -137,12 +135,8 @@ impl SourceTopic {
         }
     }
 
-    /// Creates the empty copy. Returns the config changes that are due after its records.
-    async fn create(
-        &self,
-        admin: &Admin,
-        name: &TopicName,
-    ) -> Result<Vec<(String, ConfigOperation)>, Failure> {
+    /// Returns the empty copy to create, and the config changes that are due after its records.
+    pub(super) fn definition(&self, name: &TopicName) -> (NewTopic, ConfigChanges) {
         let mut topic = NewTopic::new(name.clone());
         topic.partitions = i32::try_from(self.ranges.len()).ok();
         topic.replication_factor = i16::try_from(self.replication_factor).ok();
@@ -163,13 +157,7 @@ impl SourceTopic {
             // The brokers' default may be `LogAppendTime`.
             topic.configs.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
         }
-
-        for result in admin.create_topics(&[topic], false).await?.into_values() {
-            result.map_err(|error| {
-                Failure::failed(format!("cannot create topic {name}: {}", kafka_message(&error)))
-            })?;
-        }
-        Ok(deferred)
+        (topic, deferred)
     }
 
     async fn copy_records(
@@ -253,6 +241,26 @@ fn records_from(batch: RecordBatch, start: i64) -> Result<Option<RecordBatch>, F
 
 pub(super) fn resource(topic: &TopicName) -> ConfigResource {
     ConfigResource::new(ConfigResourceType::Topic, topic.as_str())
+}
+
+pub(super) async fn create(admin: &Admin, topic: NewTopic) -> Outcome {
+    for (name, result) in admin.create_topics(&[topic], false).await? {
+        result.map_err(|error| {
+            Failure::failed(format!("cannot create topic {name}: {}", kafka_message(&error)))
+        })?;
+    }
+    Ok(())
+}
+
+pub(super) async fn alter(admin: &Admin, topic: &TopicName, changes: ConfigChanges) -> Outcome {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let changes = BTreeMap::from([(resource(topic), changes)]);
+    for result in admin.alter_configs(&changes, false).await?.into_values() {
+        result.map_err(|error| Failure::of_topic(topic, &error))?;
+    }
+    Ok(())
 }
 
 pub(super) async fn delete(admin: &Admin, name: &TopicName) -> Outcome {

@@ -127,7 +127,7 @@ async fn check_unchanged(admin: &Admin, source: &SourceTopic, is_fenced: bool) -
         .with_hint("stop its producers, then try again"))
 }
 
-async fn commit(admin: &Admin, offsets: &Committed) -> Outcome {
+pub(super) async fn commit(admin: &Admin, offsets: &Committed) -> Outcome {
     for (group, offsets) in offsets {
         for (partition, result) in admin.alter_group_offsets(group, offsets).await? {
             result.map_err(|error| {
@@ -141,7 +141,7 @@ async fn commit(admin: &Admin, offsets: &Committed) -> Outcome {
 
 /// Fetches the committed offsets of every group that consumes `topic`. Fails if such a group has
 /// active members. Also fails for a share group, because it has more state than offsets.
-async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
+pub(super) async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
     let mut committed = Committed::new();
     for reader in consumer_groups::find(admin, topic).await? {
         let group = reader.group.group;

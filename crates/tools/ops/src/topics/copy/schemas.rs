@@ -16,7 +16,7 @@ use crate::subjects::{self, RegisteredSchema};
 pub(super) const VALIDATION: &str = "keld.schema.validation";
 
 /// Copies the subjects. A failure is only a warning for a topic that does not validate records.
-pub(super) async fn copy(
+pub(in crate::topics) async fn copy(
     admin: &Admin,
     (from, to): (&TopicName, &TopicName),
     configs: &BTreeMap<String, String>,
