@@ -117,3 +117,35 @@ fn dead_letters_of_pipes_connect_and_spring_return_to_their_partitions_once() {
     );
     assert!(!ok(&dev, "topic list", "").contains("deleted"));
 }
+
+#[test]
+fn a_pipe_gets_its_rejected_record_again_as_it_was_before_the_transforms() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let allowed = format!("keld.pipes.folders={}", dir.path().display());
+    let data = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start_with(data.path(), &[&allowed]);
+    ok(&dev, "topic create orders -p 1", "");
+    let record = r#"{"count":0,"price":4}"#;
+    ok(&dev, "produce orders", record);
+
+    let folder = format!("sink.folder={}", dir.path().display());
+    let mut create = vec!["pipe", "create", "totals"];
+    for setting in [
+        "from=orders",
+        "sink=file",
+        folder.as_str(),
+        "step.1=compute .price = .price * 100",
+        "step.2=route elsewhere",
+        "step.3=compute .each = .price / .count",
+    ] {
+        create.extend(["-c", setting]);
+    }
+    let created = record_search::run(&dev, &create, b"");
+    assert!(created.status.success(), "{}", text(&created.stderr));
+
+    let preview =
+        || text(&record_search::run(&dev, &["topic", "redrive", "totals-errors"], b"").stdout);
+    wait_for(&"would republish 1 record to orders\n".to_owned(), preview);
+    ok(&dev, "topic redrive totals-errors --execute", "");
+    assert_eq!(values(&dev, "orders"), [record, record]);
+}

@@ -395,6 +395,10 @@ impl SinkRunner<'_> {
         let (filtered, errors) = (filtered.len() as u64, dead_letters.len() as u64);
         let counts = Counts { written, filtered, errors, ..Counts::default() };
         if !dead_letters.is_empty() {
+            // The partition and offset in their headers are the source's, even after a `route`.
+            for letter in &mut dead_letters {
+                letter.item.topic = batch.partition.topic.to_string();
+            }
             self.post(dead_letters).await?;
         }
         let topic = batch.partition.topic.to_string();
