@@ -46,6 +46,11 @@ fn the_suggested_command_skips_the_stuck_record_once() {
     let (_, skip) = explained.trim_end().split_once("to skip it: keld ").expect("a command");
     assert!(refused(&dev, skip).contains("has 1 active member"));
 
+    let lag = ok(&dev, "group describe billing --watch 1", "");
+    assert_eq!(lag.matches("no progress").count(), 2, "{lag}");
+    assert!(ok(&dev, "group describe billing --watch 1 --json", "").contains("stands still"));
+    assert_eq!(ok(&dev, "group dead-letters --json", ""), ok(&dev, "group letters --json", ""));
+
     drop(member);
     assert_eq!(ok(&dev, &format!("{skip} --wait 60"), ""), format!("skipped {record}"));
     assert_eq!(ok(&dev, skip, ""), "billing is already past that record\n");

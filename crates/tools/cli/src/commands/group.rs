@@ -5,6 +5,7 @@ mod skip;
 use clap::{Args, Subcommand};
 use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel};
+use serde_json::{Value, json};
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
@@ -30,7 +31,7 @@ Examples:
   keld group reset billing orders --to 2h                    # replay the last two hours
   keld group reset billing orders -p 3 --to -10              # replay the last ten records of one partition
   keld group skip billing orders -p 3                        # show the record at which it is stuck
-  keld group letters                                         # list dead-letter queues
+  keld group dead-letters                                    # list dead-letter queues
   keld group redrive workers --to-source                     # republish dead-letter records
   keld group delete billing";
 
@@ -97,6 +98,7 @@ pub(super) enum Group {
     /// Skip the record at which a group is stuck. Only a preview without `--execute`.
     Skip(skip::Skip),
     /// List share groups that have a dead-letter queue, with their pending record counts.
+    #[command(visible_alias = "dead-letters")]
     Letters {
         #[command(flatten)]
         connect: Connect,
@@ -179,7 +181,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             if lag {
                 columns.extend(["lag", "behind_s", "trend"]);
             }
-            print_list(terminal, shown.form(), &columns, &listings);
+            print_with_trends(terminal, shown.form(), &columns, &listings);
         }
         Group::Describe { group, lag_args, connect, shown } => {
             let (admin, group) = (connect.admin(env)?, GroupId::new(group));
@@ -274,14 +276,38 @@ fn print_group(terminal: &mut Terminal, form: OutputFormat, report: &GroupLag) {
     }
     let GroupLag { group, state, members, lag, behind_s, trend, partitions, .. } = report;
     let behind = behind_s.filter(|_| *lag > 0).map(|behind| format!(", {behind} s"));
-    let trend = trend.as_ref().map(|trend| format!("; trend: {trend}"));
+    let trend = trend.as_ref().map(|trend| format!("; trend: {}", trend_text(trend)));
     let (behind, trend) = (behind.unwrap_or_default(), trend.unwrap_or_default());
     terminal.line(format!("{group}: {state}, members: {members}, lag: {lag}{behind}{trend}"));
     if !partitions.is_empty() {
         let columns =
             ["topic", "partition", "member", "committed", "end", "lag", "behind_s", "trend"];
-        print_list(terminal, form, &columns, partitions);
+        print_with_trends(terminal, form, &columns, partitions);
     }
+}
+
+/// Like `print_list`, for reports that have a `trend`.
+fn print_with_trends<T: serde::Serialize>(
+    terminal: &mut Terminal,
+    form: OutputFormat,
+    columns: &[&'static str],
+    reports: &[T],
+) {
+    if form == OutputFormat::Json {
+        return terminal.report(&reports);
+    }
+    let mut rows: Vec<Value> = reports.iter().map(|report| json!(report)).collect();
+    for row in &mut rows {
+        if let Some(Value::String(trend)) = row.get_mut("trend") {
+            *trend = trend_text(trend).to_owned();
+        }
+    }
+    print_list(terminal, form, columns, &rows);
+}
+
+/// The wording of a trend for people. JSON output keeps the released value.
+fn trend_text(trend: &str) -> &str {
+    if trend == "stands still" { "no progress" } else { trend }
 }
 
 fn print_diagnosis(terminal: &mut Terminal, form: OutputFormat, diagnosis: &Diagnosis) {
