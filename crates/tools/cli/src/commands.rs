@@ -286,4 +286,6 @@ fn given_settings(matches: &ArgMatches) -> impl Iterator<Item = &String> {
 }
 
 #[cfg(test)]
+mod suggested_commands;
+#[cfg(test)]
 mod tests;
