@@ -12,7 +12,7 @@ use crate::record_search::{ok, refused, run};
 use crate::{Dev, KELD, WITH_RIGHTS, free_port, keld, text};
 
 /// Sends `request` (a method, a path and optionally a token), and returns the status and the body.
-fn http(port: u16, request: &str, body: &str) -> (u16, String) {
+pub(crate) fn http(port: u16, request: &str, body: &str) -> (u16, String) {
     let mut words = request.split(' ');
     let mut word = || words.next().unwrap_or_default();
     let (method, path, token) = (word(), word(), word());
@@ -31,7 +31,7 @@ fn http(port: u16, request: &str, body: &str) -> (u16, String) {
     (status.expect("a status"), body.to_owned())
 }
 
-fn get_json(port: u16, path: &str) -> Value {
+pub(crate) fn get_json(port: u16, path: &str) -> Value {
     serde_json::from_str(&http(port, &format!("GET {path}"), "").1).expect("JSON")
 }
 

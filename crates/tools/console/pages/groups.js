@@ -53,6 +53,8 @@ export const groups = (visit) => {
   let [lagError, measuring] = [null, null];
   const trends = new Trends();
   const given = () => ({ match: visit.given.match ?? '', sort: visit.given.sort ?? 'group', skip: Number(visit.given.skip ?? 0) });
+  // Sorting by lag measures every group, not only those on the page.
+  const isByLag = () => ['lag', 'behind_s'].includes(given().sort.replace('-', ''));
   const detail = async (signal) => {
     const names = rows.map((row) => row.group);
     if (names.length === 0) return;
@@ -65,9 +67,9 @@ export const groups = (visit) => {
   return {
     title: 'Consumer groups',
     async load(signal) {
-      const found = await look('groups', { ...given(), limit: LIMIT }, signal);
+      const found = await look('groups', { ...given(), ...(isByLag() ? { lag: true, watch: 0 } : {}), limit: LIMIT }, signal);
       [rows, total] = [found.answer, found.total];
-      this.command = found.command.replace('group list', 'group list --lag');
+      this.command = isByLag() ? found.command : found.command.replace('group list', 'group list --lag');
       // The last page can disappear when groups are deleted.
       if (rows.length === 0 && total > 0) return visit.set({ skip: '' });
       // A slow cluster gets one measurement at a time, and only for the groups on the page.
@@ -95,8 +97,8 @@ export const groups = (visit) => {
             { name: 'Group', by: 'group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
             { name: 'State', by: 'state', of: (row) => state(row.state) },
             { name: 'Type', by: 'type', of: (row) => row.type?.toLowerCase() },
-            { name: 'Consumer lag', number: true, of: (row) => (of(row)?.lag === null ? h('span.quiet', { title: 'The group has no offsets, or its topics are deleted, offline or not visible to you' }, 'unknown') : count(of(row)?.lag)) },
-            { name: 'Time lag', number: true, of: (row) => (of(row) ? behind(of(row).behind_s, of(row).lag) : '–') },
+            { name: 'Consumer lag', by: 'lag', number: true, of: (row) => (of(row)?.lag === null ? h('span.quiet', { title: 'The group has no offsets, or its topics are deleted, offline or not visible to you' }, 'unknown') : count(of(row)?.lag)) },
+            { name: 'Time lag', by: 'behind_s', number: true, of: (row) => (of(row) ? behind(of(row).behind_s, of(row).lag) : '–') },
             { name: 'Trend', of: (row) => trends.cell(row.group, of(row)?.lag) },
           ],
           rows,

@@ -11,7 +11,7 @@ export const letters = (visit) => {
     dialog({
       heading: 'Redrive dead letters?',
       action: 'Redrive',
-      fields: [h('p', `${counted(waiting, 'record')} will be produced to the original topic and delivered to ${group} again.`)],
+      fields: [h('p', `${counted(waiting, 'record')} will be produced to the original topic and delivered to ${group} again. All other groups of that topic receive them too.`)],
       act: async () => {
         const done = await visit.change('groups/redrive', { group }, null);
         const records = (done.answer ?? []).reduce((all, row) => all + Number(row.records), 0);

@@ -74,14 +74,14 @@ export const messages = (visit, topic) => {
   const open = new Set();
   const whole = new Map();
   const given = () => {
-    const { from = 'newest', at = '', partition = '', find = '', where = '', raw = '', exact = '' } = visit.given;
-    return { from, at, partition, find, where, raw, exact };
+    const { from = 'newest', at = '', partition = '', find = '', where = '', raw = '', exact = '', committed = '' } = visit.given;
+    return { from, at, partition, find, where, raw, exact, committed };
   };
 
   const asked = () => {
-    const { from, at, partition, find, where, raw, exact } = given();
+    const { from, at, partition, find, where, raw, exact, committed } = given();
     const begin = { offset: at || '0', time: at ? `s@${new Date(at).getTime()}` : 'beginning' }[from] ?? from;
-    return { topic, partition, find, where, raw, column: parseColumns(visit.given.columns), ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
+    return { topic, partition, find, where, raw, read_committed: committed, column: parseColumns(visit.given.columns), ignore_case: exact ? null : true, ...(from === 'live' ? { live: true } : { from: begin }) };
   };
 
   const stop = () => {
@@ -134,7 +134,7 @@ export const messages = (visit, topic) => {
 
   const search = (event) => {
     event.preventDefault();
-    Object.assign(visit.given, { from: '', at: '', partition: '', find: '', where: '', raw: '', exact: '' }, values(event.target));
+    Object.assign(visit.given, { from: '', at: '', partition: '', find: '', where: '', raw: '', exact: '', committed: '' }, values(event.target));
     if (visit.given.from === 'newest') visit.given.from = '';
     history.replaceState(null, '', to(...visit.parts, visit.given));
     start();
@@ -241,7 +241,7 @@ export const messages = (visit, topic) => {
   page.leave = stop;
   page.actions = () => button('Produce record…', () => write(visit, topic, null), { 'data-key': 'write' });
   page.view = () => {
-    const { from, at, partition, find, where, raw, exact } = given();
+    const { from, at, partition, find, where, raw, exact, committed } = given();
     const columns = searched?.column ?? [];
     const needsPlace = from === 'offset' || from === 'time';
     const place = input('at', { type: from === 'time' ? 'datetime-local' : 'text', value: at, step: from === 'time' ? 1 : null, 'aria-label': from === 'time' ? `Time (${zone})` : 'Offset (negative counts from the end)', placeholder: '0 or -10' });
@@ -258,6 +258,7 @@ export const messages = (visit, topic) => {
         'div.second',
         h('label.check', h('input', { type: 'checkbox', name: 'exact', value: 'true', checked: exact === 'true' }), 'Match case'),
         h('label.check', { title: 'Do not deserialize with schemas' }, h('input', { type: 'checkbox', name: 'raw', value: 'true', checked: raw === 'true' }), 'Raw data'),
+        h('label.check', { title: 'Hide the records of aborted and open transactions' }, h('input', { type: 'checkbox', name: 'committed', value: 'true', checked: committed === 'true' }), 'Committed only'),
         progress(),
         h('span.buttons', { 'data-key': 'list-actions' }, button('Columns…', () => chooseColumns(found, columns, setColumns)), button('Export…', () => exportRecords(visit, searched, found))),
       ),

@@ -84,6 +84,21 @@ const create = (visit) =>
     },
   });
 
+const undelete = (visit) =>
+  dialog({
+    heading: 'Undelete topic',
+    action: 'Undelete',
+    fields: [
+      h('p', remedy('This brings back a topic with its records, configuration and consumer offsets during its grace period. `keld topic undelete` lists such topics.')),
+      field('Name of the deleted topic', input('topic', { required: true, autofocus: true })),
+      field('New name', input('as', { placeholder: 'Keep the name' })),
+    ],
+    act: async ({ topic: name, as }) => {
+      const summary = (found) => [`Undeleted ${found.topic} with ${counted(found.records, 'record')}`, ...found.warnings].join('; ');
+      await visit.change('topics/undelete', { topic: name, as: as || null }, summary);
+    },
+  });
+
 export const topics = (visit) => {
   let [rows, total, more, sizes] = [[], 0, new Map(), new Map()];
   const rates = new Rates();
@@ -127,7 +142,7 @@ export const topics = (visit) => {
         { name: 'Produce rate', number: true, of: (row) => rates.cell(row.topic) },
       ];
       return [
-        title('Topics', button('Create topic', () => create(visit), { class: 'primary' })),
+        title('Topics', button('Undelete…', () => undelete(visit)), button('Create topic', () => create(visit), { class: 'primary' })),
         h(
           'div.tools',
           filter(match, (text) => change({ match: text }), 'Search topics'),
@@ -180,7 +195,10 @@ const partitionsOf = (visit, name) => {
       heading: `Add partitions to ${name}`,
       action: 'Add partitions',
       fields: [field('Total partitions', input('partitions', { type: 'number', min: total + 1, value: total + 1, required: true }), 'Adding partitions changes which partition each key maps to.')],
-      act: ({ partitions }) => visit.change('topics/grow', { topic: name, partitions }),
+      act: async ({ partitions }) => {
+        const { said } = await visit.change('topics/grow', { topic: name, partitions });
+        if (said) visit.toast(said);
+      },
     });
   return {
     async load(signal) {

@@ -73,7 +73,7 @@ impl RecordsRequest {
         last_event: Option<&str>,
         connection: Option<&str>,
     ) -> Result<Self, HttpError> {
-        const NAMES: [&str; 14] = [
+        const NAMES: [&str; 15] = [
             "topic",
             "partition",
             "from",
@@ -83,6 +83,7 @@ impl RecordsRequest {
             "ignore_case",
             "count",
             "raw",
+            "read_committed",
             "bytes",
             "live",
             "column",
@@ -112,6 +113,7 @@ impl RecordsRequest {
             ignore_case: is("ignore_case"),
             count: number("count")?.unwrap_or(COUNT).clamp(1, COUNT_MAX),
             is_raw: is("raw"),
+            is_read_committed: is("read_committed"),
             bytes_max: number("bytes")?.unwrap_or(BYTES).min(BYTES_MAX),
             columns: params.list("column")?,
         };
@@ -307,6 +309,7 @@ fn shown(query: &RecordQuery, is_live: bool, connection: Option<&str>) -> String
     words.extend(query.conditions.iter().map(|it| format!("--where={}", shell_quote(it))));
     words.extend((is_search && query.ignore_case).then(|| "-i".to_owned()));
     words.extend((!query.is_raw).then(|| "--value-format auto".to_owned()));
+    words.extend(query.is_read_committed.then(|| "--read-committed".to_owned()));
     words.extend(connection.map(str::to_owned));
     words.join(" ")
 }

@@ -3,6 +3,7 @@
 use keld_ops::partitioners::growth_warning;
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
+use keld_ops::topics::undelete::{self, UndeleteRequest};
 use keld_ops::topics::usage::{self, UsageRequest};
 use keld_ops::topics::{self, CreateRequest, consumer_groups};
 
@@ -17,6 +18,7 @@ const PARTITIONS: Param = option("partitions", "--partitions");
 const USAGE: &[Param] = &[TOPIC, ALL, option("over", "--over")];
 const CREATE: &[Param] =
     &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
+const UNDELETE: &[Param] = &[TOPIC, option("as", "--as")];
 const TRIM: &[Param] = &[TOPIC, option("to", "--to"), flag("execute", "--execute")];
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
@@ -27,6 +29,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     post("topics/create", "topic create", CREATE, |call| Box::pin(create(call))),
     post("topics/grow", "topic grow", &[TOPIC, PARTITIONS], |call| Box::pin(grow(call))),
     post("topics/delete", "topic delete", &[TOPIC], |call| Box::pin(delete(call))),
+    post("topics/undelete", "topic undelete", UNDELETE, |call| Box::pin(bring_back(call))),
     post("topics/trim", "topic trim", TRIM, |call| Box::pin(trim(call))),
 ];
 
@@ -83,6 +86,16 @@ async fn grow(Call { admin, params }: Call) -> Handled {
 async fn delete(Call { admin, params }: Call) -> Handled {
     let names = topics::names(&params.non_empty("topic")?)?;
     reply(topics::delete(&admin, &names, false).await?.into_result()?)
+}
+
+async fn bring_back(Call { admin, params }: Call) -> Handled {
+    let request = UndeleteRequest {
+        topic: topic_name(&params.required::<String>("topic")?)?,
+        id: None,
+        new_name: params.optional::<String>("as")?.as_deref().map(topic_name).transpose()?,
+        allow_data_loss: false,
+    };
+    reply(undelete::undelete(&admin, &request).await?.into_result()?)
 }
 
 async fn trim(Call { admin, params }: Call) -> Handled {

@@ -78,6 +78,7 @@ struct ScanTotals {
 pub(super) struct Source {
     connections: Vec<Client>,
     is_backwards: bool,
+    isolation: IsolationLevel,
     /// The search filter that is applied to records as they are stored, without schema decoding.
     search: Arc<Search>,
     /// The search filter that is applied to records after they have been decoded with their schema.
@@ -104,7 +105,7 @@ impl Source {
     ) -> BoxStream<'static, Result<ScannedFetch, Failure>> {
         let Some(client) = self.connections.first() else { return stream::empty().boxed() };
         let log = SharedLog::sharing(client, partition.clone(), SEARCH_BYTES);
-        let isolation = IsolationLevel::ReadUncommitted;
+        let isolation = self.isolation;
         scan_range(client.env(), log, isolation, &self.search, (partition.clone(), range))
     }
 
@@ -124,7 +125,7 @@ impl Source {
             true => end.saturating_sub(part.length).max(start)..end,
             false => start..start.saturating_add(part.length).min(end),
         };
-        let isolation = IsolationLevel::ReadUncommitted;
+        let isolation = self.isolation;
         let place = (part.name.clone(), window.clone());
         let mut fetches = scan_range(connection.env(), log, isolation, &self.search, place);
         let mut is_cut = false;
@@ -224,7 +225,7 @@ impl Records {
         let (led, missing): (Vec<_>, Vec<_>) = found.into_iter().partition(|(_, is_led)| *is_led);
         let names: Vec<TopicPartition> = led.into_iter().map(|(name, _)| name).collect();
         let is_backwards = query.from == "newest";
-        let isolation = IsolationLevel::ReadUncommitted;
+        let isolation = query.isolation();
         let bounds = Bounds::find(&admin, &names, isolation).await?;
         let start = match (is_backwards, &query.after) {
             (true, _) | (_, Some(_)) => Start::Beginning,
@@ -256,6 +257,7 @@ impl Records {
                 .map(|_| client.separate())
                 .collect(),
             is_backwards,
+            isolation,
             search: Arc::default(),
             in_text: None,
             is_search: false,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use keld_client::{Client, ConsumerRecord};
+use keld_types::IsolationLevel;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -40,11 +41,22 @@ pub struct RecordQuery {
     /// Whether to return keys and values as they are stored, without decoding them with their
     /// Schema Registry schema.
     pub is_raw: bool,
+    /// Whether to leave out the records of aborted and open transactions.
+    pub is_read_committed: bool,
     /// Keys, values and header values are truncated to this many bytes.
     pub bytes_max: usize,
     /// The JSON fields and headers to show as separate columns. They are extracted before the
     /// record is truncated for display.
     pub columns: Vec<Column>,
+}
+
+impl RecordQuery {
+    pub(super) fn isolation(&self) -> IsolationLevel {
+        match self.is_read_committed {
+            true => IsolationLevel::ReadCommitted,
+            false => IsolationLevel::ReadUncommitted,
+        }
+    }
 }
 
 /// One part of the results of a record query, with the progress of the scan.

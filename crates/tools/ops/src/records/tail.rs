@@ -47,6 +47,7 @@ impl Tail {
         let config = ConsumerConfig {
             auto_commit: false,
             create_topics: false,
+            isolation: query.isolation(),
             ..ConsumerConfig::default()
         };
         let mut consumer = Consumer::new(client, config)?;

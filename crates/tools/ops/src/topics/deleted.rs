@@ -79,7 +79,8 @@ pub(super) async fn query(admin: &Admin, id: Option<&str>) -> Result<BrokerRespo
             }
             Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
                 return Err(Failure::failed(
-                    "listing deleted topics requires the DESCRIBE_CONFIGS permission on the cluster",
+                    "not authorized: listing deleted topics requires the DESCRIBE_CONFIGS \
+                     permission on the cluster",
                 )
                 .with_hint("have a super user run this command"));
             }
