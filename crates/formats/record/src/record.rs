@@ -42,6 +42,12 @@ pub struct Header {
 }
 
 impl Header {
+    /// The value of the last of `headers` with this key, as Java's `lastHeader` finds it.
+    #[inline]
+    pub fn last_value<'h>(headers: &'h [Self], key: &str) -> Option<&'h [u8]> {
+        headers.iter().rfind(|header| *header.key == *key.as_bytes())?.value.as_deref()
+    }
+
     /// A header with a value.
     pub fn new(key: impl Into<String>, value: impl Into<Bytes>) -> Self {
         Self { key: Bytes::from(key.into()), value: Some(value.into()) }

@@ -7,6 +7,7 @@
 pub mod avro;
 mod compatibility;
 mod confluent_payload;
+mod framing;
 pub mod json;
 pub mod json_schema;
 pub mod protobuf;
@@ -15,6 +16,9 @@ mod tags;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;
+pub use framing::{
+    Framed, FramingError, KEY_SCHEMA_HEADER, SchemaId, VALUE_SCHEMA_HEADER, is_json_object,
+};
 pub use schema_guid::schema_guid;
 pub use tags::{TagChange, Tagged};
 

@@ -99,7 +99,7 @@ pub use keld_env::{Address, Env};
 pub use keld_record::{
     Compression, CompressionLevel, CompressionWithLevel, Header, RecordBatch, TimestampType,
 };
-pub use keld_schemas::{Format as SchemaFormat, Schema};
+pub use keld_schemas::{Format as SchemaFormat, Schema, SchemaId};
 pub use keld_types::{
     BrokerId, DirectoryId, ErrorCode, GroupId, InvalidTopicName, IsolationLevel, LeaderEpoch,
     Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId, RequiredAcks, TopicId, TopicName,

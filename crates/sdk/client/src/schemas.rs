@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Format, Reference, Schema};
+use keld_schemas::{Format, Framed, Reference, Schema, SchemaId};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
@@ -214,8 +214,10 @@ impl Schemas {
 
     /// Returns the schema ID in the wire-format header of `data`, if it has one. IDs start at 1.
     pub fn id_of(data: &[u8]) -> Option<i32> {
-        let id = data.strip_prefix(&[0])?.first_chunk::<4>()?;
-        Some(i32::from_be_bytes(*id)).filter(|id| *id > 0)
+        match Framed::detect(data, None).ok()?.id {
+            SchemaId::Id(id) => Some(id),
+            SchemaId::Guid(_) => None,
+        }
     }
 
     /// Returns the error message for an unregistered schema ID.

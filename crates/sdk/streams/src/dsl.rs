@@ -25,7 +25,7 @@ pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::record_forwarding::{Downstream, OperatorFn, Record};
-use crate::serdes::{BadData, Data, Field};
+use crate::serdes::{BadData, Data, Field, schema_headers};
 use crate::store::StoreOptions;
 use crate::task_state::{SinkId, StoreId};
 use crate::topology_graph::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
@@ -146,9 +146,10 @@ impl Topology {
             node,
             read: Arc::new(move |state| {
                 let Some(source) = &state.source else { return Ok(()) };
-                let key = K::of_field(source.key.as_deref());
+                let key = schema_headers::read_key::<K>(source.key.as_deref(), &source.headers);
                 let key = key.map_err(|bad: BadData| bad.within("cannot deserialize the key"))?;
-                let value = V::of_field(source.value.as_deref());
+                let value =
+                    schema_headers::read_value::<V>(source.value.as_deref(), &source.headers);
                 let value =
                     value.map_err(|bad: BadData| bad.within("cannot deserialize the value"))?;
                 let timestamp = source.timestamp;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fmt::Display;
 
+pub(crate) mod schema_headers;
 mod schemas;
 
 pub use schemas::Registered;
@@ -55,6 +56,12 @@ pub trait Data: Clone + Send + Sync + 'static {
     /// Deserializes a value from all of `bytes`.
     fn read(bytes: &[u8]) -> Result<Self, BadData>;
 
+    /// Like [`read`](Self::read), for a record whose header `__key_schema_id` or
+    /// `__value_schema_id` names the schema. The default ignores the header.
+    fn read_with_schema_header(bytes: &[u8], _header: &[u8]) -> Result<Self, BadData> {
+        Self::read(bytes)
+    }
+
     /// Converts the value to JSON for HTTP state queries. The default is its bytes as a hex string.
     fn to_json(&self) -> Result<Value, BadData> {
         encode(self).map(|bytes| Value::String(to_hex(&bytes)))
@@ -87,6 +94,12 @@ pub trait Field: Clone + Send + Sync + 'static {
 
     /// Deserializes a record's key or value. `bytes` is `None` for null.
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData>;
+
+    /// Like [`of_field`](Self::of_field), for a non-null key or value whose schema a record header
+    /// names. The default ignores the header.
+    fn of_field_with_schema_header(bytes: &[u8], _header: &[u8]) -> Result<Self, BadData> {
+        Self::of_field(Some(bytes))
+    }
 }
 
 impl<T: Data> Field for T {
@@ -97,6 +110,10 @@ impl<T: Data> Field for T {
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData> {
         bytes.map_or_else(T::of_null, T::read)
     }
+
+    fn of_field_with_schema_header(bytes: &[u8], header: &[u8]) -> Result<Self, BadData> {
+        T::read_with_schema_header(bytes, header)
+    }
 }
 
 impl<T: Data> Field for Option<T> {
@@ -106,6 +123,10 @@ impl<T: Data> Field for Option<T> {
 
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData> {
         bytes.map(T::read).transpose()
+    }
+
+    fn of_field_with_schema_header(bytes: &[u8], header: &[u8]) -> Result<Self, BadData> {
+        T::read_with_schema_header(bytes, header).map(Some)
     }
 }
 
@@ -171,8 +192,13 @@ impl<T: Json> Data for T {
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         match T::schema() {
             None => serde_json::from_slice(bytes).map_err(BadData::new),
-            Some(schema) => serde_json::from_str(&schema.read(bytes)?).map_err(BadData::new),
+            Some(schema) => serde_json::from_str(&schema.read(bytes, None)?).map_err(BadData::new),
         }
+    }
+
+    fn read_with_schema_header(bytes: &[u8], header: &[u8]) -> Result<Self, BadData> {
+        let Some(schema) = T::schema() else { return <Self as Data>::read(bytes) };
+        serde_json::from_str(&schema.read(bytes, Some(header))?).map_err(BadData::new)
     }
 
     as_json!();

@@ -2,7 +2,7 @@
 //!
 //! Operators are shared by all tasks and hold no state themselves.
 
-use crate::serdes::{BadData, Data};
+use crate::serdes::{BadData, Data, schema_headers};
 use crate::store::{DISK_KEY_BYTES_MAX, DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
 use keld_record::Header;
@@ -302,7 +302,10 @@ impl State {
         value: Option<Bytes>,
         timestamp: i64,
     ) -> Result<(), Failure> {
-        let headers = self.source.as_ref().map(|source| source.headers.clone()).unwrap_or_default();
+        let headers = self.source.as_ref().map_or_else(Vec::new, |source| {
+            let input = [source.key.as_deref(), source.value.as_deref()];
+            schema_headers::inherited(&source.headers, input, [key.as_deref(), value.as_deref()])
+        });
         let record = OutputRecord { sink: Some(sink), key, value, timestamp, headers };
         if let Some(size) = self.config.excessive_size(&record) {
             let reason = format!("the output record of {size} bytes exceeds `record_bytes_max`");

@@ -1,7 +1,7 @@
 //! A test driver that runs a topology without a broker, on a manually advanced clock.
 
 use crate::dsl::{Topology, TopologyError};
-use crate::serdes::{BadData, Data, Field};
+use crate::serdes::{BadData, Data, Field, schema_headers};
 use crate::task::Task;
 use crate::task_state::{
     Counts, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
@@ -273,8 +273,18 @@ impl<K: Field, V: Field> TestTopic<'_, K, V> {
     pub fn read(&mut self) -> Vec<(K, V, i64)> {
         let found = self.driver.written.remove(&Some(self.topic.clone())).unwrap_or_default();
         let read = |record: OutputRecord| {
-            let key = fitting(K::of_field(record.key.as_deref()), &self.topic);
-            (key, fitting(V::of_field(record.value.as_deref()), &self.topic), record.timestamp)
+            let key = fitting(
+                schema_headers::read_key::<K>(record.key.as_deref(), &record.headers),
+                &self.topic,
+            );
+            (
+                key,
+                fitting(
+                    schema_headers::read_value::<V>(record.value.as_deref(), &record.headers),
+                    &self.topic,
+                ),
+                record.timestamp,
+            )
         };
         found.into_iter().map(read).collect()
     }

@@ -1,7 +1,7 @@
 //! Schema contents, shared between versions. Equal contents have one ID per context and are stored
 //! in memory once.
 
-use keld_schemas::{Format, schema_guid};
+use keld_schemas::{Format, SchemaId, schema_guid};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::fmt;
@@ -77,12 +77,6 @@ impl Guid {
 
 impl fmt::Display for Guid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, byte) in self.0.iter().enumerate() {
-            if matches!(place, 4 | 6 | 8 | 10) {
-                f.write_str("-")?;
-            }
-            write!(f, "{byte:02x}")?;
-        }
-        Ok(())
+        write!(f, "{}", SchemaId::Guid(self.0))
     }
 }

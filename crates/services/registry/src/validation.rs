@@ -1,12 +1,5 @@
 //! Broker-side schema validation of record keys and values.
 //!
-//! Serializers identify the schema in a prefix of the data, or in a record header:
-//!
-//! ```text
-//! 0  4-byte ID       format-specific payload
-//! 1  16-byte GUID    format-specific payload
-//! ```
-//!
 //! IDs are looked up in the default context.
 
 use crate::api::{has_id, stored_schema};
@@ -14,7 +7,7 @@ use crate::schema_contents::{Content, Guid};
 use crate::state::State;
 use crate::subject::DEFAULT_CONTEXT;
 use keld_config::SubjectNaming;
-use keld_schemas::Schema;
+use keld_schemas::{Framed, FramingError, Schema, SchemaId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -44,23 +37,6 @@ pub enum ValidationError {
     Wrong(String),
 }
 
-/// The schema ID or GUID that identifies the schema of a serialized record key or value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SchemaIdentifier {
-    Id(i32),
-    Guid(Guid),
-}
-
-/// A serialized record key or value, split into its schema identifier and its payload.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Framed<'a> {
-    identifier: SchemaIdentifier,
-    /// The Protobuf message indexes: the bytes that follow the schema identifier when it is in a
-    /// record header. `None` if the identifier is in the payload.
-    header_indexes: Option<&'a [u8]>,
-    value: &'a [u8],
-}
-
 /// A schema that was found to be registered under the subject that the topic requires.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedSchema {
@@ -85,55 +61,31 @@ pub(crate) fn validator<'a>(
     expected: ValidationSettings<'a>,
     find: impl Fn(Framed<'_>) -> Result<CheckedSchema, ValidationError> + 'a,
 ) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), ValidationError> + 'a {
-    let mut last: Option<(SchemaIdentifier, CheckedSchema)> = None;
+    let mut last: Option<(SchemaId, CheckedSchema)> = None;
     move |data, header| {
-        let framed = framed(data, header)?;
-        let Framed { identifier, header_indexes, value } = framed;
-        let is_same = |(before, found): &(SchemaIdentifier, CheckedSchema)| {
-            *before == identifier && found.is_for_all
-        };
+        let framed = Framed::split(data, header).map_err(|error| {
+            ValidationError::Wrong(match error {
+                FramingError::NoSchemaId => {
+                    "the data does not start with a magic byte and a schema ID".to_owned()
+                }
+                FramingError::MalformedHeader => error.to_string(),
+            })
+        })?;
+        let Framed { id: identifier, header_indexes, payload: value } = framed;
+        let is_same =
+            |(before, found): &(SchemaId, CheckedSchema)| *before == identifier && found.is_for_all;
         if !last.as_ref().is_some_and(is_same) {
             last = Some((identifier, find(framed)?));
         }
         let schema = last.as_ref().and_then(|(_, found)| found.schema.as_ref());
         match schema.filter(|_| expected.is_decoded) {
             Some(schema) => schema.check_data(header_indexes, value).map_err(|error| {
-                ValidationError::Wrong(format!("the data does not match {identifier}: {error}"))
+                ValidationError::Wrong(format!(
+                    "the data does not match schema {identifier}: {error}"
+                ))
             }),
             None => Ok(()),
         }
-    }
-}
-
-/// Splits a record key or value into its schema identifier and its payload. The identifier comes
-/// from the record `header` if there is one, or else from the start of `data`.
-fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, ValidationError> {
-    match (header.map(split_identifier), split_identifier(data)) {
-        (Some(Some((identifier, header_indexes))), _) => {
-            Ok(Framed { identifier, header_indexes: Some(header_indexes), value: data })
-        }
-        (Some(None), _) => {
-            Err(ValidationError::Wrong("the schema ID header is malformed".to_owned()))
-        }
-        (None, Some((identifier, value))) => Ok(Framed { identifier, header_indexes: None, value }),
-        (None, None) => {
-            let reason = "the data does not start with a magic byte and a schema ID";
-            Err(ValidationError::Wrong(reason.to_owned()))
-        }
-    }
-}
-
-fn split_identifier(bytes: &[u8]) -> Option<(SchemaIdentifier, &[u8])> {
-    match bytes.split_first()? {
-        (0, rest) => {
-            let (id, rest) = rest.split_first_chunk()?;
-            Some((SchemaIdentifier::Id(i32::from_be_bytes(*id)), rest))
-        }
-        (1, rest) => {
-            let (guid, rest) = rest.split_first_chunk()?;
-            Some((SchemaIdentifier::Guid(Guid(*guid)), rest))
-        }
-        _ => None,
     }
 }
 
@@ -142,22 +94,23 @@ pub(crate) fn find(
     state: &State,
     parsed: &SchemaCache,
     expected: ValidationSettings<'_>,
-    Framed { identifier, header_indexes, value }: Framed<'_>,
+    Framed { id: identifier, header_indexes, payload: value }: Framed<'_>,
 ) -> Result<CheckedSchema, ValidationError> {
     let id = match identifier {
-        SchemaIdentifier::Id(id) => Some(id),
-        SchemaIdentifier::Guid(guid) => state.id_of(DEFAULT_CONTEXT, guid),
+        SchemaId::Id(id) => Some(id),
+        SchemaId::Guid(guid) => state.id_of(DEFAULT_CONTEXT, Guid(guid)),
     };
     let known = id.and_then(|id| Some((id, state.content(DEFAULT_CONTEXT, id)?)));
-    let (id, content) =
-        known.ok_or_else(|| ValidationError::Unknown(format!("{identifier} is not registered")))?;
+    let (id, content) = known.ok_or_else(|| {
+        ValidationError::Unknown(format!("schema {identifier} is not registered"))
+    })?;
     let needs_schema = expected.is_decoded || expected.naming != SubjectNaming::Topic;
     let schema = needs_schema.then(|| parsed.get(state, id, content)).transpose()?;
     let record = || {
         let name = schema.as_ref().and_then(|schema| schema.name_of_data(header_indexes, value));
         name.ok_or_else(|| {
             ValidationError::Wrong(format!(
-                "{identifier} has no record name for the subject name strategy"
+                "schema {identifier} has no record name for the subject name strategy"
             ))
         })
     };
@@ -171,7 +124,7 @@ pub(crate) fn find(
     };
     if !has_id(state, &subject, id) {
         return Err(ValidationError::Unknown(format!(
-            "{identifier} is not registered under subject {subject}"
+            "schema {identifier} is not registered under subject {subject}"
         )));
     }
     let has_one_name = !matches!(schema.as_deref(), Some(Schema::Protobuf(_)));
@@ -201,15 +154,6 @@ impl SchemaCache {
         let schema = Arc::new(schema);
         parsed.insert(id, (Arc::clone(content), Arc::clone(&schema)));
         Ok(schema)
-    }
-}
-
-impl std::fmt::Display for SchemaIdentifier {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Id(id) => write!(f, "schema {id}"),
-            Self::Guid(guid) => write!(f, "schema {guid}"),
-        }
     }
 }
 

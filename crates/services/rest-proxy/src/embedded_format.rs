@@ -98,17 +98,28 @@ impl Format {
     /// Converts a record's key for a REST response. Unlike [`Self::embed`], it returns a key
     /// without a schema ID as a string, because most topics whose values have schemas have plain
     /// keys.
-    pub(crate) async fn embed_key(self, key: &[u8], schemas: &SchemaCache) -> Result<Embedded> {
+    pub(crate) async fn embed_key(
+        self,
+        key: &[u8],
+        header: Option<&[u8]>,
+        schemas: &SchemaCache,
+    ) -> Result<Embedded> {
         match (self, std::str::from_utf8(key)) {
-            (Self::Schema(_), Ok(text)) if Schemas::id_of(key).is_none() => {
+            (Self::Schema(_), Ok(text)) if header.is_none() && Schemas::id_of(key).is_none() => {
                 Ok(Embedded::Text(text.to_owned()))
             }
-            _ => self.embed(key, schemas).await,
+            _ => self.embed(key, header, schemas).await,
         }
     }
 
     /// Converts a record's stored key or value to this format, for the JSON of a REST response.
-    pub(crate) async fn embed(self, data: &[u8], schemas: &SchemaCache) -> Result<Embedded> {
+    /// `header` is the record header that names its schema, if there is one.
+    pub(crate) async fn embed(
+        self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        schemas: &SchemaCache,
+    ) -> Result<Embedded> {
         let unreadable = |expected: &str| {
             let message = format!("the data is not {expected}: consume it in the binary format");
             RestError::unprocessable(42203, message)
@@ -122,7 +133,7 @@ impl Format {
             }
             Self::Json => data,
             Self::Schema(_) => {
-                decoded = schemas.deserialize(data).await?;
+                decoded = schemas.deserialize(data, header).await?;
                 &decoded
             }
         };

@@ -10,7 +10,7 @@ use keld_client::{Client, SchemaFault, Schemas};
 use keld_http::access::{AclOperation, Identity, on_topic};
 use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Schema, message_indexes};
+use keld_schemas::{Format, Framed, FramingError, Schema};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -25,10 +25,6 @@ const SESSIONS_MAX: usize = 100;
 
 /// The maximum number of schema registrations whose IDs are cached for one REST proxy session.
 const REGISTRATIONS_MAX: usize = 1_000;
-
-/// The length in bytes of the header of the Schema Registry wire format: a zero byte and the schema
-/// ID.
-const HEADER_BYTES: usize = 5;
 
 /// The schema cache of each REST proxy session, that is, of each set of credentials. Each cache has
 /// its own Kafka client, so a changed password gets new connections.
@@ -211,19 +207,25 @@ impl SchemaCache {
     }
 
     /// Converts a record's key or value from the Schema Registry wire format to JSON text.
-    pub(crate) async fn deserialize(&self, data: &[u8]) -> Result<Vec<u8>> {
-        let id = Schemas::id_of(data).ok_or_else(|| {
-            let message = "the data has no schema ID: consume it in the binary format";
-            RestError::unprocessable(42203, message)
+    /// `header` is the record header that names its schema, if there is one.
+    pub(crate) async fn deserialize(&self, data: &[u8], header: Option<&[u8]>) -> Result<Vec<u8>> {
+        let framed = Framed::detect(data, header).map_err(|error| {
+            let reason = match error {
+                FramingError::NoSchemaId => "the data has no schema ID".to_owned(),
+                FramingError::MalformedHeader => error.to_string(),
+            };
+            RestError::unprocessable(42203, format!("{reason}: consume it in the binary format"))
         })?;
-        let payload = data.get(HEADER_BYTES..).unwrap_or_default();
+        let payload = framed.payload;
+        let id = self.schemas.lock().await.numeric_id(framed.id).await.map_err(lookup_error)?;
+
         let decoded = match &*self.by_id(id).await?.schema {
             // Parsing and printing would round numbers.
             Schema::Json(_) => return Ok(payload.to_vec()),
             Schema::Avro(schema) => schema.read_named(payload),
             Schema::Protobuf(schema) => {
-                let (indexes, message) = message_indexes(payload)
-                    .ok_or_else(|| mismatch(id, &"invalid Protobuf message indexes"))?;
+                let (indexes, message) =
+                    framed.protobuf_message().map_err(|error| mismatch(id, &error))?;
                 // The standard mapping fails for files that `protoc` rejects, and for values such as
                 // an `Any` of an unknown type. One such record must not block its partition.
                 let standard = schema.read_standard(&indexes, message);

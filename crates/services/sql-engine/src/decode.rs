@@ -26,6 +26,7 @@ mod registry;
 pub use envelope::fill_unchanged;
 pub use json_columns::JsonColumns;
 use logical_types::FieldConverter;
+pub(crate) use registry::RecordPart;
 pub use registry::SchemaCache;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -90,7 +91,7 @@ impl RecordDecoder {
         let needs_json = self.fields.is_some()
             || self.table.is_debezium
             || (is_keyed && self.table.has_connect_envelope);
-        let value = record.value.as_deref().filter(|_| needs_json);
+        let value = RecordPart::value(record).filter(|_| needs_json);
         let json = value.map(|it| self.json(it, self.table.reader_schema)).transpose()?;
         let mut row = json.as_deref();
         if self.table.has_connect_envelope {
@@ -128,8 +129,9 @@ impl RecordDecoder {
                 }
                 MetadataBuilder::Texts(Metadata::Value, texts) => {
                     // Shows the raw bytes of a value that cannot be decoded, to help find the cause.
-                    let value = record.value.as_deref();
-                    let value = value.map(|it| self.json(it, None).unwrap_or(Cow::Borrowed(it)));
+                    let value = RecordPart::value(record);
+                    let value =
+                        value.map(|it| self.json(it, None).unwrap_or(Cow::Borrowed(it.data)));
                     texts.append_option(value.as_deref().map(text));
                 }
                 MetadataBuilder::Texts(_, texts) => texts.append_value(headers(&record.headers)),
@@ -142,8 +144,9 @@ impl RecordDecoder {
 
     /// The value of the `_key` column.
     pub fn key<'r>(&self, record: &'r Record) -> Option<Cow<'r, str>> {
-        let key = record.key.as_deref()?;
-        let wire = self.table.has_registry_keys.then(|| self.schemas.split(key).ok()).flatten();
+        let part = RecordPart::key(record)?;
+        let key = part.data;
+        let wire = self.table.has_registry_keys.then(|| self.schemas.split(part).ok()).flatten();
         Some(match wire.and_then(|wire| wire.to_json().ok()) {
             Some(json) => serde_json::from_slice::<String>(&json)
                 .unwrap_or_else(|_| text(&json).into_owned())
@@ -191,8 +194,12 @@ impl RecordDecoder {
     }
 
     /// Converts a value to JSON, as a reader with the schema ID `reader` sees it.
-    fn json<'v>(&self, value: &'v [u8], reader: Option<i32>) -> Result<Cow<'v, [u8]>, String> {
-        if self.table.has_registry_values && Schemas::id_of(value).is_some() {
+    fn json<'v>(
+        &self,
+        value: RecordPart<'v>,
+        reader: Option<i32>,
+    ) -> Result<Cow<'v, [u8]>, String> {
+        if self.table.has_registry_values && self.schemas.applies_to(value) {
             let wire = self.schemas.split(value)?;
             let reader =
                 reader.filter(|id| *id != wire.id && matches!(*wire.schema, Schema::Avro(_)));
@@ -200,7 +207,7 @@ impl RecordDecoder {
                 reader.map(|id| self.schemas.get(id).ok_or_else(|| Schemas::not_known(id.into())));
             return wire.to_json_for(reader.transpose()?.as_deref()).map(Cow::Owned);
         }
-        Ok(Cow::Borrowed(without_byte_order_mark(value)))
+        Ok(Cow::Borrowed(without_byte_order_mark(value.data)))
     }
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
-use keld_record::Record;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Column, ColumnType};
@@ -173,14 +172,5 @@ impl TableSpec {
     /// among their fields.
     pub fn is_plain_json(&self) -> bool {
         !self.is_declared && !self.has_connect_envelope && self.reader_schema.is_none()
-    }
-
-    /// The key and the value of `record`, if they may need a schema.
-    pub(crate) fn registry_data<'r>(
-        &self,
-        record: &'r Record,
-    ) -> impl Iterator<Item = &'r [u8]> + use<'r> {
-        let key = record.key.as_deref().filter(|_| self.has_registry_keys);
-        key.into_iter().chain(record.value.as_deref().filter(|_| self.has_registry_values))
     }
 }

@@ -1,14 +1,11 @@
 //! Decodes a key or a value with the schema that its prefix or a record header names.
-//!
-//! ```text
-//! prefix   0  4-byte ID     [Protobuf: message indexes]  value
-//! header   0  4-byte ID     [Protobuf: message indexes]
-//! header   1  16-byte GUID  [Protobuf: message indexes]
-//! ```
 
 use std::sync::Arc;
 
-use keld_schemas::{Format, Schema, message_indexes, schema_guid};
+use keld_schemas::{
+    Format, Framed, FramingError, KEY_SCHEMA_HEADER, Schema, SchemaId, VALUE_SCHEMA_HEADER,
+    schema_guid,
+};
 use serde_json::{Value, json};
 
 use super::{AbsentFields, SchemaFault, Schemas};
@@ -16,10 +13,10 @@ use crate::external_registry::fetch;
 
 impl Schemas {
     /// The record header in which a serializer may name the key's schema.
-    pub const KEY_HEADER: &str = "__key_schema_id";
+    pub const KEY_HEADER: &str = KEY_SCHEMA_HEADER;
 
     /// The record header in which a serializer may name the value's schema.
-    pub const VALUE_HEADER: &str = "__value_schema_id";
+    pub const VALUE_HEADER: &str = VALUE_SCHEMA_HEADER;
 
     /// Decodes a record value in the Schema Registry wire format. Returns the value as JSON text,
     /// and the schema that it was written with.
@@ -35,13 +32,9 @@ impl Schemas {
         header: Option<&[u8]>,
         absent: AbsentFields,
     ) -> Result<(String, Arc<Schema>), SchemaFault> {
-        let (id, rest) = match header {
-            Some(header) => self.split_header(header).await?,
-            None => split_id(data).ok_or_else(|| {
-                invalid("the value does not start with the magic byte 0 and a schema ID")
-            })?,
-        };
-        let payload = if header.is_some() { data } else { rest };
+        let framed = Framed::split(data, header).map_err(invalid)?;
+        let payload = framed.payload;
+        let id = self.numeric_id(framed.id).await?;
         let schema = self.schema(id.into()).await?;
 
         let refused = |error| SchemaFault::Value(format!("schema {id}: {error}"));
@@ -49,9 +42,7 @@ impl Schemas {
             Schema::Avro(schema) => schema.read(payload).map_err(refused)?.to_text(),
             Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
             Schema::Protobuf(schema) => {
-                let (indexes, message) = message_indexes(rest)
-                    .ok_or_else(|| invalid("the Protobuf message indexes are invalid"))?;
-                let message = if header.is_some() { data } else { message };
+                let (indexes, message) = framed.protobuf_message().map_err(refused)?;
                 schema.read_with(&indexes, message, absent).map_err(refused)?.to_text()
             }
         };
@@ -60,13 +51,14 @@ impl Schemas {
 
     /// Returns the ID of the schema that a [`Self::KEY_HEADER`] or [`Self::VALUE_HEADER`] names.
     pub async fn id_of_header(&mut self, header: &[u8]) -> Result<i32, SchemaFault> {
-        Ok(self.split_header(header).await?.0)
+        self.numeric_id(Framed::split(&[], Some(header)).map_err(invalid)?.id).await
     }
 
-    async fn split_header<'a>(&mut self, header: &'a [u8]) -> Result<(i32, &'a [u8]), SchemaFault> {
-        match header.strip_prefix(&[1]).and_then(|rest| rest.split_first_chunk::<16>()) {
-            Some((guid, rest)) => Ok((self.id_of_guid(*guid).await?, rest)),
-            None => split_id(header).ok_or_else(|| invalid("the schema ID header is malformed")),
+    /// Returns the registry's ID of the schema that a record names by its ID or its GUID.
+    pub async fn numeric_id(&mut self, id: SchemaId) -> Result<i32, SchemaFault> {
+        match id {
+            SchemaId::Id(id) => Ok(id),
+            SchemaId::Guid(guid) => self.id_of_guid(guid).await,
         }
     }
 
@@ -78,7 +70,7 @@ impl Schemas {
         if self.external.is_none() {
             self.catch_up().await?;
         }
-        let text = guid_text(guid);
+        let text = SchemaId::Guid(guid).to_string();
         let id = if let Some(registry) = self.external.clone() {
             let ids = fetch(&*registry, &["schemas", "guids", &text, "ids"], &[]).await?;
             let mut ids = ids.iter().filter_map(Value::as_array).flatten();
@@ -98,13 +90,8 @@ impl Schemas {
     }
 }
 
-fn invalid(reason: &str) -> SchemaFault {
-    SchemaFault::Value(reason.to_owned())
-}
-
-fn split_id(bytes: &[u8]) -> Option<(i32, &[u8])> {
-    let (id, rest) = bytes.strip_prefix(&[0])?.split_first_chunk::<4>()?;
-    Some((i32::from_be_bytes(*id), rest))
+fn invalid(error: FramingError) -> SchemaFault {
+    SchemaFault::Value(error.to_string())
 }
 
 /// The GUID of the schema in a record of the `_schemas` topic.
@@ -116,13 +103,4 @@ fn guid_of(record: &Value) -> [u8; 16] {
     );
     let contract = ["metadata", "ruleSet"].map(|name| record.get(name).filter(|it| !it.is_null()));
     schema_guid(format, record["schema"].as_str().unwrap_or_default(), references, contract)
-}
-
-/// Formats a GUID in UUID notation.
-fn guid_text(guid: [u8; 16]) -> String {
-    let mut text = format!("{:032x}", u128::from_be_bytes(guid));
-    for position in [20, 16, 12, 8] {
-        text.insert(position, '-');
-    }
-    text
 }

@@ -4,15 +4,15 @@
 //! 0  4-byte schema ID  [Protobuf: message indexes]  value
 //! ```
 //!
-//! A value is read with the schema that its header names. Each schema is fetched once, which blocks
-//! the thread that needs it.
+//! A value is read with the schema that its prefix or a record header names. Each schema is fetched
+//! once, which blocks the thread that needs it.
 
 use super::BadData;
 use keld_config::{Secret, SslOptions};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Reference, Schema};
+use keld_schemas::{Format, Framed, Reference, Schema, SchemaId};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -78,7 +78,7 @@ pub struct Registered {
     /// The schema that this application writes values with, and its Schema Registry ID. Set once
     /// the schema has been registered.
     own: OnceLock<(i32, Arc<Schema>)>,
-    known: Mutex<BTreeMap<i32, Arc<Schema>>>,
+    known: Mutex<BTreeMap<SchemaId, Arc<Schema>>>,
 }
 
 impl Registered {
@@ -136,25 +136,30 @@ impl Registered {
         Ok(())
     }
 
-    /// Decodes a value to JSON text, with the schema that its header names.
-    pub(crate) fn read(&self, bytes: &[u8]) -> Result<String, BadData> {
-        let framed = bytes.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
-        let (id, data) = framed.ok_or_else(|| {
-            BadData::new("the value does not start with the magic byte 0 and a schema ID")
-        })?;
-        let id = i32::from_be_bytes(*id);
-        let schema = self.known(id)?;
-        let value = schema.read_data(data);
+    /// Decodes a value to JSON text, with the schema that `header` or else its prefix names.
+    pub(crate) fn read(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
+        let framed = Framed::split(bytes, header).map_err(BadData::new)?;
+        let id = framed.id;
+        let value = match &*self.known(id)? {
+            Schema::Protobuf(schema) => framed
+                .protobuf_message()
+                .and_then(|(indexes, message)| schema.read(&indexes, message)),
+            schema => schema.read_data(framed.payload),
+        };
         let value = value.map_err(|error| BadData::new(format_args!("schema {id}: {error}")))?;
         Ok(value.to_text())
     }
 
-    fn known(&self, id: i32) -> Result<Arc<Schema>, BadData> {
+    fn known(&self, id: SchemaId) -> Result<Arc<Schema>, BadData> {
         let known = || self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(schema) = known().get(&id) {
             return Ok(Arc::clone(schema));
         }
-        let found = self.ask("GET", &format!("/schemas/ids/{id}"), &Value::Null)?;
+        let path = match id {
+            SchemaId::Id(_) => format!("/schemas/ids/{id}"),
+            SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
+        };
+        let found = self.ask("GET", &path, &Value::Null)?;
         let found = found.map_err(|reason| {
             BadData::new(format_args!("{} has no schema {id}: {reason}", self.registry))
         })?;
@@ -286,8 +291,10 @@ mod tests {
         let nowhere = Registered::avro("http://127.0.0.1:1", "a/b", r#""int""#);
         let error = nowhere.write("1", &mut Vec::new()).expect_err("nobody is there");
         assert!(error.is_transient() && error.to_string().contains("127.0.0.1:1"), "{error}");
-        assert!(nowhere.read(&[0, 0, 0, 0, 1, 2]).expect_err("nobody is there").is_transient());
-        assert!(!nowhere.read(b"text").expect_err("no id").is_transient());
+        assert!(
+            nowhere.read(&[0, 0, 0, 0, 1, 2], None).expect_err("nobody is there").is_transient()
+        );
+        assert!(!nowhere.read(b"text", None).expect_err("no id").is_transient());
         let broken = Registered::avro("http://127.0.0.1:1", "a/b", "no schema");
         let error = broken.write("1", &mut Vec::new()).expect_err("it is no schema");
         assert!(error.to_string().contains("the schema of a/b"), "{error}");
@@ -317,8 +324,12 @@ mod tests {
         let schema = || Registered::avro(&format!("http://127.0.0.1:{http}"), "a", r#""int""#);
         let (writer, mut bytes) = (schema().with_basic_auth("a", "b"), Vec::new());
         keld_testkit::eventually("the schema is registered", || writer.write("7", &mut bytes));
-        assert_eq!(schema().with_basic_auth("a", "b").read(&bytes).expect("readable"), "7");
-        let error = schema().read(&bytes).expect_err("no credentials");
+        assert_eq!(schema().with_basic_auth("a", "b").read(&bytes, None).expect("readable"), "7");
+        let guid = 0xef52_4ea1_b91e_7317_3d93_8ade_36c1_db32_u128.to_be_bytes();
+        for header in [&bytes[..5], &[&[1], &guid[..]].concat()] {
+            assert_eq!(writer.read(&bytes[5..], Some(header)).expect("readable"), "7");
+        }
+        let error = schema().read(&bytes, None).expect_err("no credentials");
         assert!(error.is_transient() && error.to_string().contains("authentication"), "{error}");
     }
 

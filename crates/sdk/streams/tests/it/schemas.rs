@@ -1,6 +1,8 @@
 //! Schema Registry serialization, checked against a stock serializer.
 
+use crate::fixture::{StringNode, topic};
 use bytes::Bytes;
+use keld_client::{Header, ProducerRecord, TopicName};
 use keld_streams::{Json, Registered, TestDriver, Topology};
 use keld_testkit::{Broker, NodeOptions, Serializer, TestNode, eventually, from_hex, to_hex};
 use serde::{Deserialize, Deserializer, Serialize, Serializer as To};
@@ -62,6 +64,23 @@ fn orders<const SCHEMA: usize>() -> TestDriver {
     TestDriver::new(topology).expect("a good topology")
 }
 
+/// Runs an application on a record whose `header` names the Protobuf schema. It reads its own
+/// output again, which has a prefix, and so must not inherit the header.
+fn assert_header_is_read(header: &[u8], payload: &[u8]) {
+    let node = StringNode::start(vec![topic("named", 1), topic("prefixed", 1), topic("notes", 1)]);
+    let topology = Topology::new();
+    topology.stream::<(), Order<2>>("named").to("prefixed");
+    let orders = topology.stream::<(), Order<2>>("prefixed");
+    orders.map(|(), order| ((), order.0["note"].to_string())).to("notes");
+    let application = node.application("headers", topology).expect("it starts");
+
+    let headers = vec![Header::new("__value_schema_id", header.to_vec())];
+    let record = ProducerRecord::new(TopicName::new("named"), payload.to_vec());
+    node.produce([ProducerRecord { headers, ..record }]);
+    assert_eq!(node.read("notes", 1), [r#""zażółć""#]);
+    application.stop().expect("it stops");
+}
+
 #[test]
 fn schema_serdes_interoperate_with_confluent_serializers() {
     let options = NodeOptions::default().with("keld.registry.listeners", "http://127.0.0.1:0");
@@ -98,5 +117,11 @@ fn schema_serdes_interoperate_with_confluent_serializers() {
         // Protobuf's JSON mapping writes 64-bit integers as strings.
         assert_eq!(read["id"].to_string().trim_matches('"'), "15", "{format}");
         assert_eq!(read["note"], "zażółć", "{format}");
+
+        if format == "protobuf" {
+            // The magic byte, the ID and the message index.
+            let (header, payload) = written[1].1.split_at(6);
+            assert_header_is_read(header, payload);
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use keld_client::{Consumer, ConsumerConfig, ConsumerRecord};
+use keld_client::{Consumer, ConsumerConfig, ConsumerRecord, Header, Schemas};
 use keld_types::Offset;
 use serde::Serialize;
 
@@ -54,12 +54,13 @@ impl PollLimits {
 impl Record {
     async fn new(record: &ConsumerRecord, format: Format, schemas: &SchemaCache) -> Result<Self> {
         let location = |part| format!("{part} of {} at offset {}", record.partition, record.offset);
+        let header = |name: &str| Header::last_value(&record.headers, name);
         let key = match &record.key {
-            Some(key) => Some(format.embed_key(key, schemas).await),
+            Some(key) => Some(format.embed_key(key, header(Schemas::KEY_HEADER), schemas).await),
             None => None,
         };
         let value = match &record.value {
-            Some(value) => Some(format.embed(value, schemas).await),
+            Some(value) => Some(format.embed(value, header(Schemas::VALUE_HEADER), schemas).await),
             None => None,
         };
         Ok(Self {

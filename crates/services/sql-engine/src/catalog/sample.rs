@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use keld_client::Schemas;
 use keld_record::Record;
-use keld_schemas::Schema;
+use keld_schemas::{Schema, SchemaId};
 
-use crate::decode::{envelope, without_byte_order_mark};
+use crate::decode::{RecordPart, envelope, without_byte_order_mark};
 use crate::scan::RangeReader;
 use crate::table::TableSpec;
 use crate::types::from_json::Inference;
@@ -29,10 +28,10 @@ pub(super) async fn infer(
     topic: &str,
 ) -> Result<(TableSpec, Vec<Record>)> {
     let records = sample(context, topic).await?;
-    let keys = || records.iter().filter_map(|record| record.key.as_deref());
-    let values = || records.iter().filter_map(|record| record.value.as_deref());
+    let keys = || records.iter().filter_map(RecordPart::key);
+    let values = || records.iter().filter_map(RecordPart::value);
     let schemas = context.schemas();
-    let load = |ids: BTreeSet<i32>| schemas.load(ids.into_iter().take(SCHEMAS_MAX).collect());
+    let load = |ids: BTreeSet<SchemaId>| schemas.load(ids.into_iter().take(SCHEMAS_MAX).collect());
     load(schemas.missing(values())).await?;
     match load(schemas.missing(keys())).await {
         // Numeric keys often look like the wire format, and must not need access to the registry.
@@ -60,7 +59,7 @@ pub(super) async fn infer(
             }
             continue;
         }
-        let json = without_byte_order_mark(value);
+        let json = without_byte_order_mark(value.data);
         let payload = envelope::connect_payload(json);
         table.has_connect_envelope |= payload.is_some();
         *(if plain.add_json(payload.unwrap_or(json)) { &mut objects } else { &mut others }) += 1;
@@ -93,7 +92,8 @@ pub(super) async fn infer(
     }
     table.columns = all.finish();
     table.has_registry_values |= !table.columns.is_empty() || is_empty;
-    if let Some(id) = values().find_map(Schemas::id_of).filter(|_| !table.has_registry_values) {
+    let named = values().filter(|it| !it.is_named_json()).find_map(|it| Some(it.framed().ok()?.id));
+    if let Some(id) = named.filter(|_| !table.has_registry_values) {
         context.progress().notice(format!(
             "topic {topic} has no field columns: its values seem to use schema {id}, which the \
              registry does not have"

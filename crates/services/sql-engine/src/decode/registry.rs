@@ -3,28 +3,56 @@
 //! Timestamps and dates become ISO 8601, decimals numbers and bytes Base64. Protobuf fields have
 //! the names of the `.proto` file.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use keld_client::{Client, SchemaFault, Schemas};
-use keld_record::Record;
+use keld_record::{Header, Record};
 use keld_schemas::json::Json;
-use keld_schemas::{Schema, message_indexes};
+use keld_schemas::{Framed, FramingError, Schema, SchemaId, is_json_object};
 use prost_reflect::MessageDescriptor;
 
 use super::avro_values::{self, avro};
 use crate::table::TableSpec;
 use crate::{ErrorKind, Result, SqlError};
 
-/// The magic byte and the schema ID.
-const HEADER_BYTES: usize = 5;
+/// A key or a value, with the record header that names its schema.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordPart<'r> {
+    pub(crate) data: &'r [u8],
+    pub(crate) header: Option<&'r [u8]>,
+}
+
+impl<'r> RecordPart<'r> {
+    pub(crate) fn key(record: &'r Record) -> Option<Self> {
+        let header = Header::last_value(&record.headers, Schemas::KEY_HEADER);
+        Some(Self { data: record.key.as_deref()?, header })
+    }
+
+    pub(crate) fn value(record: &'r Record) -> Option<Self> {
+        let header = Header::last_value(&record.headers, Schemas::VALUE_HEADER);
+        Some(Self { data: record.value.as_deref()?, header })
+    }
+
+    pub(crate) fn framed(self) -> Result<Framed<'r>, FramingError> {
+        Framed::detect(self.data, self.header)
+    }
+
+    /// Whether this is a JSON object whose schema a header names. It needs no registry to be read.
+    pub(crate) fn is_named_json(self) -> bool {
+        self.header.is_some() && is_json_object(self.data)
+    }
+}
+
+/// A schema with its numeric ID.
+type Loaded = (i32, Arc<Schema>);
 
 /// Loaded schemas by ID. Loading is asynchronous and decoding is not, so callers load first.
 #[derive(Debug)]
 pub struct SchemaCache {
     source: tokio::sync::Mutex<Schemas>,
     /// `None` for an ID that the registry does not know.
-    loaded: RwLock<HashMap<i32, Option<Arc<Schema>>>>,
+    loaded: RwLock<HashMap<SchemaId, Option<Loaded>>>,
 }
 
 impl SchemaCache {
@@ -33,12 +61,22 @@ impl SchemaCache {
         Self { source: Schemas::new(client).into(), loaded: RwLock::default() }
     }
 
-    /// The IDs in the wire-format headers of `data` that have not been loaded.
-    pub(crate) fn missing<'d>(&self, data: impl Iterator<Item = &'d [u8]>) -> BTreeSet<i32> {
-        let mut ids: BTreeSet<i32> = data.filter_map(Schemas::id_of).collect();
+    /// The schemas that `parts` need and that have not been loaded.
+    pub(crate) fn missing<'d>(
+        &self,
+        parts: impl Iterator<Item = RecordPart<'d>>,
+    ) -> BTreeSet<SchemaId> {
+        // The first part with each schema shows whether that is a JSON Schema.
+        let mut first = BTreeMap::new();
+        for part in parts {
+            if let Ok(framed) = part.framed() {
+                first.entry(framed.id).or_insert(part);
+            }
+        }
+
         let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
-        ids.retain(|id| !loaded.contains_key(id));
-        ids
+        first.retain(|id, part| !loaded.contains_key(id) && !part.is_named_json());
+        first.into_keys().collect()
     }
 
     /// The IDs that `table` needs to decode `records`, and that have not been loaded.
@@ -46,27 +84,46 @@ impl SchemaCache {
         &self,
         table: &TableSpec,
         records: impl Iterator<Item = &'r Record>,
-    ) -> BTreeSet<i32> {
-        let mut ids = self.missing(records.flat_map(|record| table.registry_data(record)));
+    ) -> BTreeSet<SchemaId> {
+        let parts = records.flat_map(|record| {
+            let key = RecordPart::key(record).filter(|_| table.has_registry_keys);
+            key.into_iter().chain(RecordPart::value(record).filter(|_| table.has_registry_values))
+        });
+        let mut ids = self.missing(parts);
         let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
-        ids.extend(table.reader_schema.filter(|id| !loaded.contains_key(id)));
+        ids.extend(table.reader_schema.map(SchemaId::Id).filter(|id| !loaded.contains_key(id)));
         ids
     }
 
     /// The loaded schema with this ID.
     pub(crate) fn get(&self, id: i32) -> Option<Arc<Schema>> {
+        self.find(SchemaId::Id(id)).map(|(_, schema)| schema)
+    }
+
+    fn find(&self, id: SchemaId) -> Option<Loaded> {
         self.loaded.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned().flatten()
     }
 
+    async fn look_up(&self, id: SchemaId) -> Result<Loaded, SchemaFault> {
+        let mut source = self.source.lock().await;
+        let id = source.numeric_id(id).await?;
+        Ok((id, source.schema(id.into()).await?))
+    }
+
     /// Loads schemas. An unknown ID is not an error until a value with it is decoded.
-    pub async fn load(&self, ids: BTreeSet<i32>) -> Result<()> {
+    pub async fn load(&self, ids: BTreeSet<SchemaId>) -> Result<()> {
         for id in ids {
-            let schema = match self.source.lock().await.schema(id.into()).await {
+            let schema = match self.look_up(id).await {
                 Ok(schema) => Some(schema),
-                Err(SchemaFault::Value(reason)) if reason == Schemas::not_known(id.into()) => None,
+                Err(SchemaFault::Value(reason)) if reason == not_known(id) => None,
                 Err(fault) => return Err(lookup_error(fault)),
             };
-            self.loaded.write().unwrap_or_else(PoisonError::into_inner).insert(id, schema);
+
+            let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
+            if let Some((number, _)) = &schema {
+                loaded.insert(SchemaId::Id(*number), schema.clone());
+            }
+            loaded.insert(id, schema);
         }
         Ok(())
     }
@@ -75,18 +132,28 @@ impl SchemaCache {
     pub(crate) async fn latest(&self, subject: &str) -> Result<Option<i32>> {
         let id = self.source.lock().await.latest(subject).await.map_err(lookup_error)?;
         let id = id.and_then(|id| i32::try_from(id).ok());
-        self.load(id.into_iter().collect()).await?;
+        self.load(id.into_iter().map(SchemaId::Id).collect()).await?;
         Ok(id)
     }
 
-    /// Splits `data` into its loaded schema, the Protobuf message indexes and the payload.
-    pub(crate) fn split<'d>(&self, data: &'d [u8]) -> Result<WireValue<'d>, String> {
-        let id = Schemas::id_of(data).ok_or("the value has no schema ID")?;
-        let schema = self.get(id).ok_or_else(|| Schemas::not_known(id.into()))?;
+    /// Whether `part` is to be decoded with a schema, rather than read as JSON.
+    pub(crate) fn applies_to(&self, part: RecordPart<'_>) -> bool {
+        let looks_like_json =
+            || part.header.is_some() && part.data.trim_ascii_start().starts_with(b"{");
+        match part.framed() {
+            Ok(framed) => !looks_like_json() || self.find(framed.id).is_some(),
+            Err(FramingError::MalformedHeader) => !looks_like_json(),
+            Err(FramingError::NoSchemaId) => false,
+        }
+    }
+
+    /// Splits `part` into its loaded schema, the Protobuf message indexes and the payload.
+    pub(crate) fn split<'d>(&self, part: RecordPart<'d>) -> Result<WireValue<'d>, String> {
+        let framed = part.framed().map_err(|error| error.to_string())?;
+        let (id, schema) = self.find(framed.id).ok_or_else(|| not_known(framed.id))?;
         let (indexes, payload) = match &*schema {
-            Schema::Protobuf(_) => message_indexes(&data[HEADER_BYTES..])
-                .ok_or("the Protobuf message indexes are invalid")?,
-            _ => (Vec::new(), &data[HEADER_BYTES..]),
+            Schema::Protobuf(_) => framed.protobuf_message().map_err(|error| error.to_string())?,
+            _ => (Vec::new(), framed.payload),
         };
         Ok(WireValue { id, schema, indexes, payload })
     }
@@ -124,6 +191,10 @@ impl WireValue<'_> {
         let mismatch = |error| format!("the value does not match schema {}: {error}", self.id);
         Ok(json.map_err(mismatch)?.to_text().into_bytes())
     }
+}
+
+fn not_known(id: SchemaId) -> String {
+    format!("schema {id} is not known")
 }
 
 fn lookup_error(fault: SchemaFault) -> SqlError {

@@ -1,0 +1,149 @@
+//! Decides which schema a record's key or value has. Broker-side validation and every reader use it.
+//!
+//! A serializer names the schema in a prefix of the data or in a record header, which wins:
+//!
+//! ```text
+//! 0  4-byte ID     [Protobuf: message indexes]
+//! 1  16-byte GUID  [Protobuf: message indexes]
+//! ```
+
+use std::fmt;
+
+use serde::de::IgnoredAny;
+
+use crate::{SchemaError, message_indexes};
+
+/// The record header in which a serializer may name the key's schema.
+pub const KEY_SCHEMA_HEADER: &str = "__key_schema_id";
+
+/// The record header in which a serializer may name the value's schema.
+pub const VALUE_SCHEMA_HEADER: &str = "__value_schema_id";
+
+/// How a record names its schema.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum SchemaId {
+    /// The number that the registry assigned.
+    Id(i32),
+    /// The hash of the schema's content.
+    Guid([u8; 16]),
+}
+
+/// A key or value, split into the name of its schema and its payload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Framed<'a> {
+    /// The schema.
+    pub id: SchemaId,
+    /// The rest of the header, if a header names the schema. It holds Protobuf's message indexes.
+    pub header_indexes: Option<&'a [u8]>,
+    /// The data without the prefix. Without a header, it starts with Protobuf's message indexes.
+    pub payload: &'a [u8],
+}
+
+/// Why a key or value names no schema.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum FramingError {
+    /// There is neither a header nor a prefix.
+    #[error("the value does not start with the magic byte 0 and a schema ID")]
+    NoSchemaId,
+    /// The header holds neither an ID nor a GUID.
+    #[error("the schema ID header is malformed")]
+    MalformedHeader,
+}
+
+impl<'a> Framed<'a> {
+    /// Splits data that must have a schema. `header` is the value of the record's last
+    /// [`KEY_SCHEMA_HEADER`] or [`VALUE_SCHEMA_HEADER`].
+    #[inline]
+    pub fn split(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Self, FramingError> {
+        match header {
+            Some(header) => {
+                let (id, indexes) = split_id(header).ok_or(FramingError::MalformedHeader)?;
+                Ok(Self { id, header_indexes: Some(indexes), payload: data })
+            }
+            None => {
+                let (id, payload) = split_id(data).ok_or(FramingError::NoSchemaId)?;
+                Ok(Self { id, header_indexes: None, payload })
+            }
+        }
+    }
+
+    /// Like [`Self::split`], for data that may have no schema. Binary data can start like a prefix,
+    /// so only the prefix that serializers write counts: an ID from 1.
+    #[inline]
+    pub fn detect(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Self, FramingError> {
+        let framed = Self::split(data, header)?;
+        let is_named = header.is_some() || matches!(framed.id, SchemaId::Id(1..));
+        is_named.then_some(framed).ok_or(FramingError::NoSchemaId)
+    }
+
+    /// The message indexes and the message, for data whose schema is Protobuf.
+    pub fn protobuf_message(&self) -> Result<(Vec<usize>, &'a [u8]), SchemaError> {
+        let found = match self.header_indexes {
+            Some(indexes) => message_indexes(indexes).map(|(indexes, _)| (indexes, self.payload)),
+            None => message_indexes(self.payload),
+        };
+        found.ok_or_else(|| SchemaError::new("", "the Protobuf message indexes are malformed"))
+    }
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id) => write!(f, "{id}"),
+            Self::Guid(guid) => guid.iter().enumerate().try_for_each(|(position, byte)| {
+                let dash = if matches!(position, 4 | 6 | 8 | 10) { "-" } else { "" };
+                write!(f, "{dash}{byte:02x}")
+            }),
+        }
+    }
+}
+
+/// Whether `data` is a JSON object. If a header names its schema, it can be read without it.
+pub fn is_json_object(data: &[u8]) -> bool {
+    data.trim_ascii_start().starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(data).is_ok()
+}
+
+#[inline]
+fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+    match bytes.split_first()? {
+        (0, rest) => {
+            let (id, rest) = rest.split_first_chunk()?;
+            Some((SchemaId::Id(i32::from_be_bytes(*id)), rest))
+        }
+        (1, rest) => {
+            let (guid, rest) = rest.split_first_chunk()?;
+            Some((SchemaId::Guid(*guid), rest))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_wins_over_data_that_looks_like_a_prefix() {
+        let data = [0, 0, 0, 0, 7, 0, 9];
+        let prefixed = Framed::split(&data, None).unwrap();
+        assert_eq!(prefixed.id, SchemaId::Id(7));
+        assert_eq!(prefixed.protobuf_message(), Ok((vec![0], &data[6..])));
+
+        let header = [0, 0, 0, 0, 8, 2, 2];
+        let named = Framed::split(&data, Some(&header)).unwrap();
+        assert_eq!(named.id, SchemaId::Id(8));
+        assert_eq!(named.protobuf_message(), Ok((vec![1], &data[..])));
+        assert_eq!(Framed::split(&data, Some(&[1, 2])), Err(FramingError::MalformedHeader));
+    }
+
+    #[test]
+    fn only_a_positive_id_is_detected_as_a_prefix() {
+        let guid = [1; 17];
+        let id = Framed::split(&guid, None).unwrap().id;
+        assert_eq!(id.to_string(), "01010101-0101-0101-0101-010101010101");
+        assert_eq!(Framed::detect(b"", Some(&guid)).unwrap().id, id);
+        for data in [&guid[..], &42_i64.to_be_bytes(), b"text", b""] {
+            assert_eq!(Framed::detect(data, None), Err(FramingError::NoSchemaId));
+        }
+    }
+}
