@@ -18,14 +18,10 @@ pub(super) struct Contract {
 
 impl Contract {
     /// Builds a data contract from a request's metadata and rule set, dropping the nulls that
-    /// clients send for unset values.
+    /// clients send for unset values. Empty metadata stays, so that it replaces inherited metadata.
     pub(super) fn new(metadata: Option<Value>, rule_set: Option<Value>) -> Self {
-        let clean = |value: Option<Value>| {
-            value
-                .map(|value| without(&value, &|_, value| value.is_null()))
-                .filter(|value| value.as_object().is_none_or(|fields| !fields.is_empty()))
-        };
-        Self { metadata: clean(metadata), rule_set: clean(rule_set) }
+        let clean = |value: Value| without(&value, &|_, value| value.is_null());
+        Self { metadata: metadata.map(clean), rule_set: rule_set.map(clean).filter(has_fields) }
     }
 
     pub(super) fn of(content: &Content) -> Self {
@@ -79,6 +75,11 @@ impl Contract {
         };
         Self { metadata: clean(&self.metadata), rule_set: clean(&self.rule_set) }
     }
+}
+
+/// Whether `value` is anything but an empty object.
+pub(super) fn has_fields(value: &Value) -> bool {
+    value.as_object().is_none_or(|fields| !fields.is_empty())
 }
 
 /// Returns a property of a schema's metadata.

@@ -98,7 +98,8 @@ impl RequestContext<'_> {
 
     pub(super) fn subjects(&self) -> Result<RequestOutcome, RegistryError> {
         let everywhere = if self.context.is_some() { "" } else { ":*:" };
-        let prefix = self.text("subjectPrefix").unwrap_or(everywhere);
+        // An empty prefix is not an absent one: it selects the request's own context.
+        let prefix = self.call.query.get("subjectPrefix").map_or(everywhere, String::as_str);
         let names = self.state.subjects().filter(|(name, _)| self.has_prefix(name, prefix)).filter(
             |(_, versions)| {
                 let is_deleted = versions.values().all(|version| version.is_deleted);

@@ -165,6 +165,7 @@ impl RequestContext<'_> {
         subject: &Subject,
     ) -> Content {
         let Contract { metadata, rule_set } = contract;
+        let metadata = metadata.filter(super::data_contract::has_fields);
         let content = Content { metadata, rule_set, ..parsed.content.clone() };
         // A schema that an earlier release stored in its normal form keeps its ID in every subject.
         if let (Schema::Avro(schema), true) = (&parsed.schema, parsed.is_normalized) {
