@@ -37,6 +37,7 @@ pub enum Draft {
 #[derive(Clone, Debug)]
 pub struct JsonSchema {
     documents: Documents,
+    asserts_formats: bool,
     /// The validator for this schema, compiled at first use. Editing the schema's `confluent:tags`
     /// does not invalidate it.
     compiled: OnceLock<Result<Arc<CompiledSchema>, SchemaError>>,
@@ -53,7 +54,7 @@ impl JsonSchema {
         }
         let documents = Documents::new(root, others);
         schema_validity::check(&documents)?;
-        Ok(Self { documents, compiled: OnceLock::new() })
+        Ok(Self { documents, asserts_formats: true, compiled: OnceLock::new() })
     }
 
     /// Returns the schema text without whitespace.
@@ -79,6 +80,12 @@ impl JsonSchema {
         }
     }
 
+    /// Makes validation treat `format` as an annotation in every draft.
+    pub(crate) fn ignore_formats(&mut self) {
+        self.asserts_formats = false;
+        self.compiled = OnceLock::new();
+    }
+
     /// Whether the outermost object declares the property `name`.
     pub(crate) fn has_property(&self, name: &str) -> bool {
         self.documents.root().get("properties").is_some_and(|all| all.get(name).is_some())
@@ -91,7 +98,10 @@ impl JsonSchema {
     }
 
     fn compile(&self) -> Result<&CompiledSchema, SchemaError> {
-        let compile = || CompiledSchema::new(&bundle::bundle(self.node())?).map(Arc::new);
+        let compile = || {
+            let document = bundle::bundle(self.node())?;
+            CompiledSchema::with_formats(&document, self.asserts_formats).map(Arc::new)
+        };
         self.compiled.get_or_init(compile).as_deref().map_err(Clone::clone)
     }
 

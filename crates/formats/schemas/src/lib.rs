@@ -30,6 +30,10 @@ use std::fmt;
 /// The maximum size of a schema and its references, in bytes.
 pub const TEXT_BYTES_MAX: usize = 8 << 20;
 
+/// The registry config that, if false, makes the JSON Schema keyword `format` an annotation. A
+/// lookup by ID then has the same field, so that clients need no access to the config.
+pub const VALIDATE_FORMATS: &str = "validateFormats";
+
 /// A schema format.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub enum Format {
@@ -165,6 +169,15 @@ impl Schema {
                 Ok(Self::Protobuf(Box::new(schema)))
             }
         }
+    }
+
+    /// Stops validation from asserting the JSON Schema keyword `format`, unless `are_on`.
+    #[must_use]
+    pub fn with_format_assertions(mut self, are_on: bool) -> Self {
+        if let (Self::Json(schema), false) = (&mut self, are_on) {
+            schema.ignore_formats();
+        }
+        self
     }
 
     /// Returns the schema's format.

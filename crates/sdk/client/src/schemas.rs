@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use keld_schemas::protobuf::AbsentFields;
-use keld_schemas::{Format, Framed, Reference, Schema, SchemaId};
+use keld_schemas::{Format, Framed, Reference, Schema, SchemaId, VALIDATE_FORMATS};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
@@ -57,6 +57,8 @@ pub struct Schemas {
     versions: Versions,
     /// Parsed schemas by ID.
     parsed: BTreeMap<i64, Arc<Schema>>,
+    /// The config `validateFormats` in the `_schemas` topic.
+    validates_formats: bool,
     external: Option<Arc<dyn ExternalRegistry>>,
     /// The ID of each subject's latest version in the external registry.
     external_latest: BTreeMap<String, i64>,
@@ -75,6 +77,7 @@ impl Schemas {
             next: Offset::ZERO,
             versions: BTreeMap::new(),
             parsed: BTreeMap::new(),
+            validates_formats: true,
             external: client.schema_registry().cloned(),
             external_latest: BTreeMap::new(),
             ids_by_guid: BTreeMap::new(),
@@ -107,9 +110,15 @@ impl Schemas {
                 let json = |bytes: &Option<Bytes>| -> Option<Value> {
                     serde_json::from_slice(bytes.as_deref()?).ok()
                 };
-                let Some(key) = json(&record.key).filter(|key| key["keytype"] == "SCHEMA") else {
+                let Some(key) = json(&record.key) else { continue };
+                if key["keytype"] == "CONFIG" && key["subject"].is_null() {
+                    self.validates_formats =
+                        json(&record.value).is_none_or(|config| config[VALIDATE_FORMATS] != false);
+                    self.parsed.clear();
+                }
+                if key["keytype"] != "SCHEMA" {
                     continue;
-                };
+                }
                 let subject = key["subject"].as_str().unwrap_or_default().to_owned();
                 let version = (subject, key["version"].as_i64().unwrap_or_default());
                 match json(&record.value) {
@@ -208,7 +217,9 @@ impl Schemas {
             references.iter().map(|(name, text)| Reference { name, text }).collect();
         let format = record["schemaType"].as_str().and_then(Format::parse).unwrap_or_default();
         let text = record["schema"].as_str().unwrap_or_default();
+        let validates_formats = self.validates_formats && record[VALIDATE_FORMATS] != false;
         Schema::parse_stored(format, text, &references)
+            .map(|schema| schema.with_format_assertions(validates_formats))
             .map_err(|error| SchemaFault::Value(format!("schema {}: {error}", record["id"])))
     }
 

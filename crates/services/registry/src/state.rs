@@ -318,6 +318,12 @@ impl State {
         self.configs.get(of)
     }
 
+    /// Whether validation asserts the JSON Schema keyword `format`.
+    pub(crate) fn validates_formats(&self) -> bool {
+        let flag = self.config("").and_then(|it| it.get(keld_schemas::VALIDATE_FORMATS));
+        flag.and_then(Value::as_bool).unwrap_or(true)
+    }
+
     /// All explicitly set configs, by subject or context.
     pub(crate) fn configs(&self) -> impl Iterator<Item = (&str, &Map<String, Value>)> {
         self.configs.iter().map(|(of, config)| (of.as_str(), config))

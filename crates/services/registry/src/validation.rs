@@ -52,8 +52,8 @@ pub(crate) struct CheckedSchema {
 #[derive(Debug, Default)]
 pub(crate) struct SchemaCache(Mutex<BTreeMap<i32, CachedSchema>>);
 
-/// A parsed schema and the content that it was parsed from.
-type CachedSchema = (Arc<Content>, Arc<Schema>);
+/// A parsed schema with the content and the config `validateFormats` that it was parsed with.
+type CachedSchema = (Arc<Content>, bool, Arc<Schema>);
 
 /// Returns a closure that validates record keys or values against their schemas. It calls `find` to
 /// look up a schema only when the schema differs from the previous payload's.
@@ -142,7 +142,11 @@ impl SchemaCache {
         content: &Arc<Content>,
     ) -> Result<Arc<Schema>, ValidationError> {
         let mut parsed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, schema)) = parsed.get(&id).filter(|(of, _)| Arc::ptr_eq(of, content)) {
+        let validates_formats = state.validates_formats();
+        if let Some((of, validated, schema)) = parsed.get(&id)
+            && Arc::ptr_eq(of, content)
+            && *validated == validates_formats
+        {
             return Ok(Arc::clone(schema));
         }
         let schema = stored_schema(state, content).map_err(|error| {
@@ -151,8 +155,8 @@ impl SchemaCache {
         if parsed.len() >= CACHE_CAPACITY {
             parsed.clear();
         }
-        let schema = Arc::new(schema);
-        parsed.insert(id, (Arc::clone(content), Arc::clone(&schema)));
+        let schema = Arc::new(schema.with_format_assertions(validates_formats));
+        parsed.insert(id, (Arc::clone(content), validates_formats, Arc::clone(&schema)));
         Ok(schema)
     }
 }

@@ -49,13 +49,21 @@ pub(super) struct CompiledSchema(Validator);
 impl CompiledSchema {
     /// Compiles a self-contained draft 2020-12 document.
     pub(super) fn new(document: &Value) -> Result<Self, SchemaError> {
+        Self::with_formats(document, true)
+    }
+
+    /// Like [`Self::new`]. Without `asserts_formats`, the keyword `format` accepts every value.
+    pub(super) fn with_formats(
+        document: &Value,
+        asserts_formats: bool,
+    ) -> Result<Self, SchemaError> {
         let patterns = PatternOptions::fancy_regex()
             .backtrack_limit(BACKTRACK_STEPS_MAX)
             .size_limit(PATTERN_BYTES_MAX);
         let options = jsonschema::options()
             .with_draft(Draft::Draft202012)
             .offline()
-            .should_validate_formats(true)
+            .should_validate_formats(asserts_formats)
             .with_pattern_options(patterns)
             .with_keyword(BUDGET_KEYWORD, |_, _, _| Ok(Box::new(WithinBudget)));
         let validator = options.build(document);

@@ -12,7 +12,7 @@ use keld_config::{Secret, SslOptions};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Framed, Reference, Schema, SchemaId};
+use keld_schemas::{Format, Framed, Reference, Schema, SchemaId, VALIDATE_FORMATS};
 use keld_transport::https::{Endpoint, HttpResponse, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -185,10 +185,16 @@ impl Registered {
         };
         let answer = self.ask("POST", &path, &body)?.map_err(refused)?;
         let id = answer["id"].as_i64().and_then(|id| i32::try_from(id).ok());
-        Ok((
-            id.ok_or_else(|| refused("the response has no schema ID".to_owned()))?,
-            Arc::new(schema),
-        ))
+        let id = id.ok_or_else(|| refused("the response has no schema ID".to_owned()))?;
+
+        // A writer that may register but not read schemas keeps the default.
+        let ignores_formats = *format == Format::Json
+            && text.contains("\"format\"")
+            && matches!(
+                self.ask("GET", &format!("/schemas/ids/{id}"), &Value::Null),
+                Ok(Ok(found)) if found[VALIDATE_FORMATS] == false
+            );
+        Ok((id, Arc::new(schema.with_format_assertions(!ignores_formats))))
     }
 
     /// Parses a schema from a registry response, fetching its references.

@@ -142,6 +142,11 @@ impl RequestContext<'_> {
             })?;
             level.name().clone_into(name);
         }
+        if matches!(body.validate_formats, Some(Some(_))) && !scope.key().is_empty() {
+            return Err(invalid(
+                "validateFormats applies to the whole registry, because subjects share schemas: set it with PUT /config".to_owned(),
+            ));
+        }
         if body.alias_for_deks.is_some() {
             return Err(invalid(
                 "aliasForDeks is not supported, because there is no key registry".to_owned(),

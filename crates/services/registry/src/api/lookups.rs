@@ -177,6 +177,9 @@ impl RequestContext<'_> {
             None => SchemaResponse::of_content(content),
         };
         response.id = None;
+        if content.format == Format::Json && !self.state.validates_formats() {
+            response.validate_formats = Some(false);
+        }
         response.max_id = self.flag("fetchMaxId").then(|| self.state.last_id(context));
         self.with_query_options(response, content, context)
     }

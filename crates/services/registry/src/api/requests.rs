@@ -83,6 +83,8 @@ pub(super) struct ConfigBody {
     #[serde(deserialize_with = "update", skip_serializing_if = "Option::is_none")]
     validate_fields: Update<bool>,
     #[serde(deserialize_with = "update", skip_serializing_if = "Option::is_none")]
+    pub(super) validate_formats: Update<bool>,
+    #[serde(deserialize_with = "update", skip_serializing_if = "Option::is_none")]
     validate_new_schemas: Update<bool>,
     #[serde(deserialize_with = "update", skip_serializing_if = "Option::is_none")]
     validate_rules: Update<bool>,

@@ -33,6 +33,9 @@ pub(super) struct SchemaResponse {
     pub(super) aliases: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_id: Option<i32>,
+    /// The config `validateFormats`, if it is false and applies to this schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) validate_formats: Option<bool>,
     /// When the version's `_schemas` record was written, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     ts: Option<i64>,
