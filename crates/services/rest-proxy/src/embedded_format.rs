@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::error::{RestError, Result};
-use crate::schemas::SchemaCache;
+use crate::schemas::{ProtobufJson, SchemaCache};
 
 /// How keys or values are represented inside the JSON of REST requests and responses. Confluent
 /// calls this the embedded format.
@@ -33,6 +33,13 @@ pub(crate) enum Format {
 pub(crate) enum Embedded {
     Text(String),
     Json(Box<RawValue>),
+}
+
+/// How the data of a format with schemas becomes JSON.
+#[derive(Clone, Copy)]
+pub(crate) struct Decoder<'a> {
+    pub(crate) schemas: &'a SchemaCache,
+    pub(crate) protobuf: ProtobufJson,
 }
 
 impl Format {
@@ -102,13 +109,13 @@ impl Format {
         self,
         key: &[u8],
         header: Option<&[u8]>,
-        schemas: &SchemaCache,
+        decoder: Decoder<'_>,
     ) -> Result<Embedded> {
         match (self, std::str::from_utf8(key)) {
             (Self::Schema(_), Ok(text)) if header.is_none() && Schemas::id_of(key).is_none() => {
                 Ok(Embedded::Text(text.to_owned()))
             }
-            _ => self.embed(key, header, schemas).await,
+            _ => self.embed(key, header, decoder).await,
         }
     }
 
@@ -118,7 +125,7 @@ impl Format {
         self,
         data: &[u8],
         header: Option<&[u8]>,
-        schemas: &SchemaCache,
+        decoder: Decoder<'_>,
     ) -> Result<Embedded> {
         let unreadable = |expected: &str| {
             let message = format!("the data is not {expected}: consume it in the binary format");
@@ -133,7 +140,7 @@ impl Format {
             }
             Self::Json => data,
             Self::Schema(_) => {
-                decoded = schemas.deserialize(data, header).await?;
+                decoded = decoder.schemas.deserialize(data, header, decoder.protobuf).await?;
                 &decoded
             }
         };

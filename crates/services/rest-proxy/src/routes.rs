@@ -40,12 +40,14 @@ pub struct Route {
 
 const TIMEOUT: (&str, &str) = ("timeout", "Milliseconds to wait for records");
 const MAX_BYTES: (&str, &str) = ("max_bytes", "Maximum bytes of keys and values");
+const PROTOBUF_JSON: (&str, &str) =
+    ("protobuf_json", "standard, or legacy for the field names of the .proto file");
 
 const NONE: Query = &[];
 /// The query parameter `validate_only`, declared by the operations whose Kafka request supports a
 /// dry run.
 const DRY_RUN: Query = &[("validate_only", "true to validate without applying")];
-const FETCH: Query = &[("offset", "Offset of the first record"), TIMEOUT, MAX_BYTES];
+const FETCH: Query = &[("offset", "Offset of the first record"), TIMEOUT, MAX_BYTES, PROTOBUF_JSON];
 const POLL: Query = &[TIMEOUT, MAX_BYTES];
 const STREAM: Query = &[("from", "earliest or latest; Last-Event-ID takes precedence")];
 const TOPIC: Query = &[("include_authorized_operations", "true to list the caller's permissions")];

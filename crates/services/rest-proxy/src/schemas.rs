@@ -49,6 +49,15 @@ pub(crate) struct SchemaCache {
     registered: Mutex<BTreeMap<(String, Format, String), i32>>,
 }
 
+/// How a response spells Protobuf as JSON.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ProtobufJson {
+    /// Protobuf's standard JSON mapping.
+    Standard,
+    /// As `keld consume` prints it: the names of the `.proto` file, and no default values.
+    Legacy,
+}
+
 /// Serializes keys or values with one registered schema.
 #[derive(Clone, Debug)]
 pub(crate) struct Serializer {
@@ -208,7 +217,12 @@ impl SchemaCache {
 
     /// Converts a record's key or value from the Schema Registry wire format to JSON text.
     /// `header` is the record header that names its schema, if there is one.
-    pub(crate) async fn deserialize(&self, data: &[u8], header: Option<&[u8]>) -> Result<Vec<u8>> {
+    pub(crate) async fn deserialize(
+        &self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        protobuf: ProtobufJson,
+    ) -> Result<Vec<u8>> {
         let framed = Framed::detect(data, header).map_err(|error| {
             let reason = match error {
                 FramingError::NoSchemaId => "the data has no schema ID".to_owned(),
@@ -226,6 +240,11 @@ impl SchemaCache {
             Schema::Protobuf(schema) => {
                 let (indexes, message) =
                     framed.protobuf_message().map_err(|error| mismatch(id, &error))?;
+                if protobuf == ProtobufJson::Legacy {
+                    let json =
+                        schema.read(&indexes, message).map_err(|error| mismatch(id, &error))?;
+                    return Ok(json.to_text().into_bytes());
+                }
                 // The standard mapping fails for files that `protoc` rejects, and for values such as
                 // an `Any` of an unknown type. One such record must not block its partition.
                 let standard = schema.read_standard(&indexes, message);

@@ -14,10 +14,10 @@ use keld_types::{TopicName, TopicPartition};
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::fetch::{self, PollLimits, Record};
-use crate::embedded_format::Format;
+use crate::embedded_format::{Decoder, Format};
 use crate::error::{RestError, Result};
 use crate::password_revocation::require_unrevoked;
-use crate::schemas::SchemaCache;
+use crate::schemas::{ProtobufJson, SchemaCache};
 
 /// How long a consumer may take to commit and leave its group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -129,7 +129,8 @@ impl Instance {
         for topic in topics.into_iter().filter(|_| is_elsewhere) {
             identity.require(on_topic(AclOperation::Read, topic))?;
         }
-        let page = fetch::page(buffered, self.format, limits.bytes_max, schemas).await?;
+        let decoder = Decoder { schemas, protobuf: ProtobufJson::Standard };
+        let page = fetch::page(buffered, self.format, limits.bytes_max, decoder).await?;
         // The records stay buffered on an error, and so are not committed.
         require_unrevoked(identity)?;
         self.buffered.drain(..page.len());

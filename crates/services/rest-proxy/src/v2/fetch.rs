@@ -7,10 +7,10 @@ use keld_client::{Consumer, ConsumerConfig, ConsumerRecord, Header, Schemas};
 use keld_types::Offset;
 use serde::Serialize;
 
-use crate::embedded_format::{Embedded, Format};
+use crate::embedded_format::{Decoder, Embedded, Format};
 use crate::error::{RestError, Result};
 use crate::request::{Request, ok};
-use crate::schemas::SchemaCache;
+use crate::schemas::ProtobufJson;
 use crate::topic_lookup;
 
 /// The default time for which a fetch waits for records.
@@ -52,15 +52,15 @@ impl PollLimits {
 }
 
 impl Record {
-    async fn new(record: &ConsumerRecord, format: Format, schemas: &SchemaCache) -> Result<Self> {
+    async fn new(record: &ConsumerRecord, format: Format, decoder: Decoder<'_>) -> Result<Self> {
         let location = |part| format!("{part} of {} at offset {}", record.partition, record.offset);
         let header = |name: &str| Header::last_value(&record.headers, name);
         let key = match &record.key {
-            Some(key) => Some(format.embed_key(key, header(Schemas::KEY_HEADER), schemas).await),
+            Some(key) => Some(format.embed_key(key, header(Schemas::KEY_HEADER), decoder).await),
             None => None,
         };
         let value = match &record.value {
-            Some(value) => Some(format.embed(value, header(Schemas::VALUE_HEADER), schemas).await),
+            Some(value) => Some(format.embed(value, header(Schemas::VALUE_HEADER), decoder).await),
             None => None,
         };
         Ok(Self {
@@ -82,7 +82,7 @@ pub(super) async fn page(
     records: &[ConsumerRecord],
     format: Format,
     bytes_max: usize,
-    schemas: &SchemaCache,
+    decoder: Decoder<'_>,
 ) -> Result<Vec<Record>> {
     let (mut page, mut bytes) = (Vec::new(), 0);
     for record in records {
@@ -90,7 +90,7 @@ pub(super) async fn page(
         if bytes > bytes_max && !page.is_empty() {
             break;
         }
-        match Record::new(record, format, schemas).await {
+        match Record::new(record, format, decoder).await {
             Ok(record) => page.push(record),
             Err(error) if page.is_empty() => return Err(error),
             Err(_) => break,
@@ -104,6 +104,13 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
     let (partition, format) =
         (request.partition()?, Format::from_header(request.header("accept"))?);
     let limits = PollLimits::parse(request, TIMEOUT_DEFAULT)?;
+    let protobuf = match request.query("protobuf_json") {
+        None | Some("standard") => ProtobufJson::Standard,
+        Some("legacy") => ProtobufJson::Legacy,
+        Some(_) => {
+            return Err(RestError::bad_request("`protobuf_json` must be standard or legacy"));
+        }
+    };
     let (start, end) = topic_lookup::offset_range(&request.admin(), &partition).await?;
     let offset = request.query_integer("offset")?.unwrap_or(start);
     if !(start..=end).contains(&offset) {
@@ -120,5 +127,6 @@ pub(crate) async fn records(request: &Request) -> Result<Response> {
     consumer.assign([partition.clone()])?;
     consumer.seek(&partition, Offset::new(offset))?;
     let records = consumer.poll(limits.timeout).await?;
-    ok(page(&records, format, limits.bytes_max, &request.schemas).await?)
+    let decoder = Decoder { schemas: &request.schemas, protobuf };
+    ok(page(&records, format, limits.bytes_max, decoder).await?)
 }
