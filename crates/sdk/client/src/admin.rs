@@ -9,6 +9,7 @@ mod offsets;
 mod reassignments_and_elections;
 mod replica_checksums;
 mod share_groups;
+mod state_topics;
 mod streams_groups;
 mod topics;
 mod transactions;

@@ -7,11 +7,6 @@ use keld_pipes::{Change, ChangeError, ConnectorTypes, Refused, Requester, State,
 use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use crate::output_topics::create;
-
-/// The replication factor of the internal pipe topics, capped at the number of brokers.
-const REPLICAS: usize = 3;
-
 /// The backoff after a conflicting write, or while a new topic's metadata propagates.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
@@ -141,15 +136,8 @@ impl PipeStore {
 
 /// Creates a compacted single-partition topic unless it exists.
 pub(crate) async fn make_topic(client: &Client, name: &'static str) -> Result<(), ClientError> {
-    let admin = Admin::new(client.clone());
-    let brokers = admin.describe_cluster(false).await?.brokers.len();
     let topic = TopicName::new(name);
-    let new = NewTopic {
-        partitions: Some(1),
-        replication_factor: i16::try_from(brokers.clamp(1, REPLICAS)).ok(),
-        ..NewTopic::new(topic.clone()).with_config("cleanup.policy", "compact")
-    };
-    create(&admin, new).await?;
+    Admin::new(client.clone()).create_state_topic(NewTopic::new(topic.clone())).await?;
     // Wait until the topic appears in the metadata.
     client.topic(&topic, true).await.map(drop)
 }

@@ -31,9 +31,6 @@ use tokio::sync::{Mutex, Notify, Semaphore, watch};
 /// The topic that stores the Schema Registry's state. All registry instances of a cluster share it.
 const TOPIC: &str = "_schemas";
 
-/// The replication factor of the `_schemas` topic, if the cluster has enough brokers.
-const REPLICAS: usize = 3;
-
 /// How long a fetch from the `_schemas` topic waits for new records.
 const READ_WAIT: Duration = Duration::from_secs(5);
 
@@ -396,34 +393,17 @@ impl Registry {
     }
 
     async fn create_topic(&self) -> Result<(), RegistryError> {
-        let store = |error: String| {
-            RegistryError::new(
-                RegistryErrorKind::Store,
-                format!("the topic {TOPIC} cannot be created: {error}"),
-            )
-        };
-        let admin = Admin::new(self.client.clone());
-        let cluster = admin.describe_cluster(false).await;
-        let brokers = cluster.map_err(|error| store(error.to_string()))?.brokers.len();
-        let name = TopicName::new(TOPIC);
-        let topic = NewTopic {
-            partitions: Some(1),
-            replication_factor: i16::try_from(brokers.clamp(1, REPLICAS)).ok(),
-            configs: [("cleanup.policy".to_owned(), "compact".to_owned())].into(),
-            ..NewTopic::new(name.clone())
-        };
-        let created = admin.create_topics(&[topic], false).await;
-        let created = created.map_err(|error| store(error.to_string()))?.remove(&name);
-        match created {
-            // `TOPIC_ALREADY_EXISTS` means that another instance created it first.
-            Some(Err(error)) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
-                Err(store(error.to_string()))
-            }
-            _ => {
-                self.wanted.notify_one();
-                Ok(())
-            }
-        }
+        let topic = NewTopic::new(TopicName::new(TOPIC));
+        Admin::new(self.client.clone()).create_state_topic(topic).await.map_err(|error| {
+            let reason = match error {
+                ClientError::Api { error, .. } => error.to_string(),
+                error => error.to_string(),
+            };
+            let message = format!("the topic {TOPIC} cannot be created: {reason}");
+            RegistryError::new(RegistryErrorKind::Store, message)
+        })?;
+        self.wanted.notify_one();
+        Ok(())
     }
 
     /// Reads and applies new `_schemas` records until the registry is dropped.

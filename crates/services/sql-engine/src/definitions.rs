@@ -22,9 +22,6 @@ use crate::{ErrorKind, Result, SqlError, StatementContext};
 /// The topic of the definitions.
 pub const TOPIC: &str = "_keld_sql";
 
-/// The replication factor of the definitions and the statuses, if the cluster has enough brokers.
-const REPLICAS: i16 = 3;
-
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_POLL: Duration = Duration::from_millis(10);
 
@@ -152,18 +149,9 @@ pub async fn write_entry<T: Serialize>(
     let name = TopicName::new(topic);
     if context.describe(topic).await?.is_none() {
         // Small segments let compaction keep the topic short, because statements read all of it.
-        let new = NewTopic::new(name.clone())
-            .with_partitions(1)
-            .with_config("cleanup.policy", "compact")
-            .with_config("segment.bytes", "1048576");
-        // Every statement reads this topic, so it must outlive a broker.
-        let brokers = context.client().refresh_topics([], false).await?.brokers.len();
-        let replicas = i16::try_from(brokers).unwrap_or(i16::MAX).min(REPLICAS);
-        let new = NewTopic { replication_factor: (replicas > 1).then_some(replicas), ..new };
-        match create_topic(context, new).await {
-            Err(error) if error.kind == ErrorKind::AlreadyExists => {}
-            created => drop(created?),
-        }
+        let new = NewTopic::new(name.clone()).with_config("segment.bytes", "1048576");
+        context.admin().create_state_topic(new).await?;
+        await_topic(context.client(), &name).await?;
     }
     let json = value.map(serde_json::to_vec).transpose();
     let value = json.map_err(|error| ErrorKind::Invalid.error(error.to_string()))?.map(Bytes::from);

@@ -1,5 +1,6 @@
 //! Raises the replication factor of Keld's own topics: `_schemas`, the audit log, the state of
-//! pipes and the metadata of remote segments. Each is created on first use, with at most as many replicas as there are brokers then.
+//! pipes and of SQL, and the metadata of remote segments. Each is created on first use, with at most
+//! as many replicas as there are brokers then.
 //!
 //! A broker that joins adds itself as a replica, up to `keld.internal.topics.min.replicas`. It does
 //! so only until a topic has first reached that count, so that it does not undo a later
@@ -28,7 +29,14 @@ pub const AUDIT_TOPIC: &str = "_keld_audit";
 pub const AUDIT_REPLICAS: usize = 3;
 
 /// Keld's own topics. Each has one partition.
-const TOPICS: [&str; 4] = [AUDIT_TOPIC, "_schemas", "__keld_pipes", "__keld_pipe_positions"];
+const TOPICS: [&str; 6] = [
+    AUDIT_TOPIC,
+    "_schemas",
+    "__keld_pipes",
+    "__keld_pipe_positions",
+    "_keld_sql",
+    "_keld_sql_status",
+];
 
 /// How long after this broker joins the cluster another node may still create an internal topic
 /// without counting this broker. A topic that appears later is assumed to have a deliberately

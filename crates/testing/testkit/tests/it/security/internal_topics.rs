@@ -1,4 +1,4 @@
-//! Tests that the internal topics of the Schema Registry and of pipes gain replicas when a broker
+//! Tests that the internal topics of the Schema Registry, pipes and SQL gain replicas when a broker
 //! joins the cluster.
 
 use super::fixture::keld;
@@ -19,9 +19,11 @@ fn a_joining_broker_replicates_the_topics_of_schemas_and_pipes() {
     run(&format!("schema register orders-value {}", schema.display()));
     run("pipe create web -c source=http -c source.listen=127.0.0.1:0");
     run("topic create orders -r 1");
+    // As release 0.3 created it.
+    run("topic create _keld_sql -r 1");
     let _second = join(&first, NodeOptions::default());
     let describe = |topic: &str| run(&format!("kafka-topics --describe --topic {topic}"));
-    for topic in ["_schemas", "__keld_pipes"] {
+    for topic in ["_schemas", "__keld_pipes", "_keld_sql"] {
         eventually(topic, || {
             let described = describe(topic);
             if described.contains("Isr: 1,2") { Ok(()) } else { Err(described) }
