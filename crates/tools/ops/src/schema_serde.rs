@@ -6,6 +6,7 @@ use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
 use crate::command_error::Failure;
+use crate::schemaless_formats::SchemalessFormat;
 use crate::text_formatting::shell_quote;
 
 /// How record values are encoded and decoded.
@@ -20,6 +21,8 @@ pub enum ValueFormat {
     /// Record values are encoded with their Schema Registry schema, whatever its format. When
     /// consuming, values without a schema are printed raw.
     Auto,
+    /// Consumed values are in a binary format without a schema.
+    Schemaless(SchemalessFormat),
 }
 
 /// A cache of the Schema Registry's schemas in the default context, for encoding and decoding
@@ -78,7 +81,13 @@ impl Schemas {
         value: Bytes,
         header: Option<&[u8]>,
     ) -> Result<Bytes, Failure> {
-        match self.decode(&value, header).await {
+        let decoded = match format {
+            ValueFormat::Schemaless(format) => {
+                format.decode(&value).map_err(|error| Failure::failed(error.to_string()))
+            }
+            _ => self.decode(&value, header).await,
+        };
+        match decoded {
             Ok(text) => Ok(text.into()),
             Err(Failure::Failed { .. }) if format == ValueFormat::Auto => Ok(value),
             Err(Failure::Failed { message, .. }) => Ok(format!("(not decoded: {message})").into()),

@@ -124,14 +124,14 @@ pub(super) struct Consume {
     /// Encoding that -J adds for non-UTF-8 bytes (value_base64 or value_hex).
     #[arg(long, value_parser = value_enums::binary(), default_value = "base64")]
     binary: Binary,
-    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema.
+    /// Value decoding: raw bytes, auto for JSON if the value has a schema, or the name of a format.
     /// Without this option, a --where on fields of the value also decodes values that have a schema
     /// [default: raw]
-    #[arg(long, value_parser = value_enums::value_format())]
+    #[arg(long, value_parser = value_enums::consumed_format())]
     value_format: Option<ValueFormat>,
     /// Key decoding, like --value-format. Without this option, a --where on fields of the key
     /// decodes keys that have a schema [default: raw]
-    #[arg(long, value_parser = value_enums::value_format(), conflicts_with = "share")]
+    #[arg(long, value_parser = value_enums::consumed_format(), conflicts_with = "share")]
     key_format: Option<ValueFormat>,
     /// Skip records of aborted and open transactions.
     #[arg(long)]

@@ -3,6 +3,7 @@
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use keld_ops::json_record::Binary;
 use keld_ops::schema_serde::ValueFormat;
+use keld_ops::schemaless_formats::SchemalessFormat;
 
 /// Builds a parser for a command-line value that must be one of a fixed list of names. Each name
 /// comes with its help text and the value that it stands for.
@@ -25,6 +26,19 @@ pub(super) fn value_format() -> impl TypedValueParser<Value = ValueFormat> {
             "Use the registered schema. Consumed values without one are printed raw",
             ValueFormat::Auto,
         ),
+    ])
+}
+
+pub(super) fn consumed_format() -> impl TypedValueParser<Value = ValueFormat> {
+    one_of(&[
+        ("raw", "Raw bytes", ValueFormat::Raw),
+        ("avro", "Avro with a registered schema, printed as JSON", ValueFormat::Avro),
+        ("auto", "Use the registered schema, or print raw bytes without one", ValueFormat::Auto),
+        ("int", "Kafka's IntegerSerializer", ValueFormat::Schemaless(SchemalessFormat::Int)),
+        ("long", "Kafka's LongSerializer", ValueFormat::Schemaless(SchemalessFormat::Long)),
+        ("double", "Kafka's DoubleSerializer", ValueFormat::Schemaless(SchemalessFormat::Double)),
+        ("uuid", "A UUID as text or 16 bytes", ValueFormat::Schemaless(SchemalessFormat::Uuid)),
+        ("msgpack", "MessagePack, as JSON", ValueFormat::Schemaless(SchemalessFormat::MessagePack)),
     ])
 }
 
