@@ -12,6 +12,7 @@ mod backoff;
 pub mod big_integer;
 pub mod change_event;
 mod csv_cell_types;
+pub mod csv_conversion;
 mod did_you_mean;
 mod error;
 mod event_priority_class;

@@ -11,6 +11,7 @@ use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::schema_serde::ValueFormat;
 use keld_ops::shutdown_signal::Stop;
 use keld_ops::text_formatting::{plural, shell_quote};
+use keld_pipes::csv_conversion::{DateColumn, infer_types};
 use keld_pipes::line_framing::Encoding;
 use keld_pipes::rows::{
     InputState, Row, RowCheckpoint, RowError, RowFormat, RowOptions, RowReader,
@@ -66,7 +67,13 @@ pub(super) struct RowArgs {
     /// Skip rows that look like totals, units or a second header row.
     #[arg(long)]
     skip_non_data: bool,
-    /// Read 1,5 as a number where the schema expects one.
+    /// Write cells that spell a number or a boolean as such, and empty cells as null.
+    #[arg(long)]
+    infer_types: bool,
+    /// Read a column as dates or times in a strptime format, such as day=%d.%m.%Y (repeatable).
+    #[arg(long, value_name = "COLUMN=FORMAT")]
+    date_format: Vec<DateColumn>,
+    /// Read 1,5 as a number where the schema expects one, or with --infer-types.
     #[arg(long)]
     decimal_comma: bool,
     /// Encoding of input that is not UTF-8 or UTF-16 (default: windows-1252).
@@ -94,6 +101,8 @@ impl RowArgs {
             ("--columns", !self.columns.is_empty(), table, "csv or tsv"),
             ("--skip-lines", self.skip_lines.is_some(), table, "csv or tsv"),
             ("--skip-non-data", self.skip_non_data, table, "csv or tsv"),
+            ("--infer-types", self.infer_types, table, "csv or tsv"),
+            ("--date-format", !self.date_format.is_empty(), table, "csv or tsv"),
             ("--decimal-comma", self.decimal_comma, table, "csv or tsv"),
             (line_flag.unwrap_or_default(), line_flag.is_some(), !any, "lines"),
         ] {
@@ -189,6 +198,8 @@ pub(super) struct RowSender<'a> {
     unnamed: Occurrences,
     destination: &'a mut Destination,
     skips_non_data: bool,
+    infers_types: bool,
+    dates: Vec<DateColumn>,
     is_first_row: bool,
     /// The first row, while it may be a second header row. If such rows are skipped, it is not sent
     /// yet.
@@ -216,6 +227,8 @@ impl<'a> RowSender<'a> {
             unnamed,
             destination,
             skips_non_data: arguments.skip_non_data,
+            infers_types: arguments.infer_types,
+            dates: arguments.date_format.clone(),
             is_first_row: true,
             undecided: None,
             non_data: BTreeMap::new(),
@@ -297,9 +310,20 @@ impl<'a> RowSender<'a> {
     async fn write(
         &mut self,
         terminal: &mut Terminal,
-        row: Row,
+        mut row: Row,
         sending: &mut DeliveryTracker,
     ) -> Outcome {
+        if let Err(error) = self.dates.iter().try_for_each(|date| date.convert(&mut row.item)) {
+            return Err(self.failure(
+                row.line,
+                &error,
+                "check --date-format, such as day=%d.%m.%Y",
+            ));
+        }
+        if self.infers_types && self.schema.is_none() {
+            infer_types(&mut row.item);
+        }
+
         let value = match self.schema.as_ref().map(|schema| schema.serialize(&row.item)) {
             None => row.item.bytes(),
             Some(Ok(value)) => Some(value),
@@ -356,7 +380,11 @@ impl<'a> RowSender<'a> {
         let non_data = self.non_data.iter();
         let non_data = non_data
             .map(move |(kind, rows)| rows.warning(&format!("looked like {kind}: {outcome}")));
-        [short, guessed, unnamed].into_iter().chain(non_data).flatten()
+        let overruled = (self.infers_types && self.schema.is_some()).then(|| {
+            "warning: --infer-types had no effect, because the topic's schema gives the types"
+                .to_owned()
+        });
+        [short, guessed, unnamed, overruled].into_iter().chain(non_data).flatten()
     }
 }
 
