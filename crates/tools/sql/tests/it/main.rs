@@ -45,6 +45,22 @@ fn types_come_from_the_schema_registry() {
 }
 
 #[test]
+fn every_reader_agrees_with_the_stock_deserializers() {
+    let registry = format!("http://127.0.0.1:{}", free_port().expect("a port"));
+    let http = format!("127.0.0.1:{}", free_port().expect("a port"));
+    let options = NodeOptions::default()
+        .with("keld.registry.listeners", &registry)
+        .with("keld.pipes.enable", "true")
+        .with("keld.http.listeners", &http);
+    let node = TestNode::started(Broker::Keld, options).expect("a node");
+    run(
+        &node,
+        &["test_readers"],
+        &[("REGISTRY", registry), ("REST_PROXY", format!("http://{http}"))],
+    );
+}
+
+#[test]
 fn random_queries_and_tpch_give_duckdbs_results() {
     run(&keld(), &["test_duckdb"], &[]);
 }
