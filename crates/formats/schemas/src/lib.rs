@@ -13,6 +13,7 @@ pub mod json_schema;
 pub mod protobuf;
 mod schema_guid;
 mod tags;
+pub mod unchanged_toast;
 
 pub use compatibility::{Direction, Finding, Incompatibility, Level, Policy, Rule, check};
 pub use confluent_payload::message_indexes;

@@ -4,19 +4,10 @@
 //! The `postgres` and `table` sinks and the lookup tables of `enrich` all read records with it.
 
 use bytes::Bytes;
+pub use keld_schemas::unchanged_toast::{UNCHANGED, is_unchanged};
 use serde_json::Value;
 
 use crate::pipe_record::Item;
-
-/// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
-pub const UNCHANGED: &str = "__debezium_unavailable_value";
-
-/// The forms that [`UNCHANGED`] takes in a `bytea`, a `uuid[]` and an `hstore` column.
-const UNCHANGED_FORMS: [&str; 3] = [
-    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
-    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
-    r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
-];
 
 /// The header with the ID of the snapshot that a record belongs to or follows. A table's first
 /// snapshot has none. The ID is the time at which the snapshot began, in milliseconds since the
@@ -102,21 +93,6 @@ pub fn unwrap_payload(mut value: Value) -> (Option<Value>, Value) {
     match is_wrapped {
         true => (Some(value["schema"].take()), value["payload"].take()),
         false => (None, value),
-    }
-}
-
-/// Whether a value stands for an unchanged TOAST value, which PostgreSQL did not send.
-pub fn is_unchanged(value: &Value) -> bool {
-    let [bytes, uuid, hstore] = UNCHANGED_FORMS;
-    match value {
-        Value::String(text) => [UNCHANGED, bytes, hstore].contains(&&**text),
-        Value::Array(items) => match &items[..] {
-            [only] => *only == UNCHANGED || *only == bytes || *only == uuid,
-            // An array of integers has the placeholder's bytes.
-            _ => items.iter().map(Value::as_u64).eq(UNCHANGED.bytes().map(|it| Some(it.into()))),
-        },
-        Value::Object(entries) => entries.len() == 1 && entries.contains_key(UNCHANGED),
-        _ => false,
     }
 }
 

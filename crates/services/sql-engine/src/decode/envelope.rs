@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 
 use jiter::{Jiter, JiterResult};
+use keld_schemas::unchanged_toast::{is_unchanged_json, may_have_unchanged};
 
 use crate::types::{Column, ColumnType};
-
-/// Debezium's value, as JSON, for a large column that an `UPDATE` did not change and PostgreSQL
-/// therefore did not send.
-const UNCHANGED: &str = "\"__debezium_unavailable_value\"";
 
 /// The JSON text of the fields `names` of an object, if `json` is an object.
 pub(crate) fn fields<'j, const N: usize>(
@@ -85,15 +82,16 @@ pub(super) fn replace_fields<'j>(
     (copied > 0).then(|| [&replaced[..], &json[copied..]].concat())
 }
 
-/// Whether `json` has Debezium's placeholder for an unchanged value.
-pub(crate) fn has_unchanged(json: &[u8]) -> bool {
-    std::str::from_utf8(json).is_ok_and(|text| text.contains(UNCHANGED))
+/// Whether a field of `row` is Debezium's placeholder for an unchanged value.
+pub(crate) fn has_unchanged(row: &[u8]) -> bool {
+    may_have_unchanged(row)
+        && replace_fields(row, |_, value| is_unchanged_json(value).then(Vec::new)).is_some()
 }
 
 /// Replaces Debezium's placeholders for unchanged values in `row` with the values of the `previous`
 /// row. Returns `None` if there is nothing to replace.
 pub fn fill_unchanged(row: &[u8], previous: &[u8]) -> Option<Vec<u8>> {
-    if !has_unchanged(row) {
+    if !may_have_unchanged(row) {
         return None;
     }
 
@@ -103,13 +101,13 @@ pub fn fill_unchanged(row: &[u8], previous: &[u8]) -> Option<Vec<u8>> {
         None
     });
     replace_fields(row, |name, value| {
-        known.get(name).filter(|_| value == UNCHANGED.as_bytes()).map(|it| it.to_vec())
+        known.get(name).filter(|_| is_unchanged_json(value)).map(|it| it.to_vec())
     })
 }
 
 /// Like [`fill_unchanged`], for two change events in JSON, with or without Connect's envelope.
 pub(crate) fn fill_unchanged_event(event: &[u8], previous: &[u8]) -> Option<Vec<u8>> {
-    if !has_unchanged(event) {
+    if !may_have_unchanged(event) {
         return None;
     }
 
@@ -124,5 +122,29 @@ pub(crate) fn fill_unchanged_event(event: &[u8], previous: &[u8]) -> Option<Vec<
             replace_fields(event, |name, payload| (name == "payload").then(|| fill(payload))?)
         }
         None => fill(event),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_schemas::unchanged_toast::UNCHANGED;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_placeholder_of_every_column_type_is_filled() {
+        let previous = br#"{"big":"kept"}"#;
+        for placeholder in [
+            json!(UNCHANGED),
+            json!([UNCHANGED]),
+            json!(keld_types::base64::encode(UNCHANGED.as_bytes())),
+            json!(UNCHANGED.as_bytes()),
+        ] {
+            let row = json!({ "big": placeholder }).to_string();
+            assert!(has_unchanged(row.as_bytes()), "{row}");
+            assert_eq!(fill_unchanged(row.as_bytes(), previous), Some(previous.to_vec()));
+        }
+        assert!(!has_unchanged(format!(r#"{{"big":"see {UNCHANGED}"}}"#).as_bytes()));
     }
 }

@@ -1,0 +1,44 @@
+//! Recognizes the placeholder that a change event has for an unchanged TOAST value. Pipes, tables
+//! and SQL must agree on it, or one of them takes it for data.
+
+use serde_json::Value;
+
+/// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
+pub const UNCHANGED: &str = "__debezium_unavailable_value";
+
+/// The forms that [`UNCHANGED`] takes in a `bytea`, a `uuid[]` and an `hstore` column.
+const UNCHANGED_FORMS: [&str; 3] = [
+    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
+    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
+    r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
+];
+
+/// How [`UNCHANGED`] starts in an array of integers.
+const UNCHANGED_INTEGERS: &str = "[95,95,100,101,98,";
+
+/// Whether a value stands for an unchanged TOAST value, which PostgreSQL did not send.
+pub fn is_unchanged(value: &Value) -> bool {
+    let [bytes, uuid, hstore] = UNCHANGED_FORMS;
+    match value {
+        Value::String(text) => [UNCHANGED, bytes, hstore].contains(&&**text),
+        Value::Array(items) => match &items[..] {
+            [only] => *only == UNCHANGED || *only == bytes || *only == uuid,
+            // An array of integers has the placeholder's bytes.
+            _ => items.iter().map(Value::as_u64).eq(UNCHANGED.bytes().map(|it| Some(it.into()))),
+        },
+        Value::Object(entries) => entries.len() == 1 && entries.contains_key(UNCHANGED),
+        _ => false,
+    }
+}
+
+/// Whether the text `json` may have a placeholder anywhere. It is much faster than parsing.
+pub fn may_have_unchanged(json: &[u8]) -> bool {
+    let [bytes, uuid, _] = UNCHANGED_FORMS;
+    let forms = [UNCHANGED, bytes, uuid, UNCHANGED_INTEGERS];
+    std::str::from_utf8(json).is_ok_and(|text| forms.iter().any(|form| text.contains(*form)))
+}
+
+/// Like [`is_unchanged`], for the JSON text of a value.
+pub fn is_unchanged_json(json: &[u8]) -> bool {
+    may_have_unchanged(json) && serde_json::from_slice(json).is_ok_and(|it| is_unchanged(&it))
+}
