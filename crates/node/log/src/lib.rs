@@ -44,7 +44,7 @@ pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, ExpectedFiles, ExportedSegment, FetchData,
     FileRange, FlushJob, FlushOutcome, JournaledFlush, LeaderAppend, LocalSegment, LocalTrim,
     LogStartCheckpoint, PartitionLog, Patch, ReadBounds, RemoteState, ScrubStep, SegmentExport,
-    SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset,
+    SegmentRemoval, SegmentScrub, Shutdown, TimestampOffset, TruncatedRecords,
 };
 pub use meta_properties::MetaProperties;
 pub use nonblocking_read::CacheMiss;

@@ -37,6 +37,7 @@ mod segment_export;
 mod tiering;
 mod timestamps;
 mod truncate;
+mod truncated_records;
 mod truncated_segments;
 mod unsynced_writes;
 
@@ -55,6 +56,7 @@ pub use scrub::{ScrubStep, SegmentScrub};
 pub use segment_export::{ExportedSegment, SegmentExport};
 pub use tiering::{LocalSegment, LocalTrim, RemoteState};
 pub use timestamps::TimestampOffset;
+pub use truncated_records::TruncatedRecords;
 pub use truncated_segments::ExpectedFiles;
 use unsynced_writes::{DirEntrySync, MetadataFiles, Unsynced};
 

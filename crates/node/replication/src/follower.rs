@@ -411,6 +411,7 @@ impl State {
                 %partition, %target, %high_watermark, log_end = %log.log_end_offset(),
                 "truncating committed records after an unclean leader election"
             );
+            log.keep_committed_from(target, now_ms);
         }
         let cut = if is_full {
             log.truncate_fully_and_start_at(target, now_ms)

@@ -2,8 +2,9 @@
 
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
-use keld_log::{LogConfig, LogDirectory, PartitionLog, Patch, ScrubStep};
+use keld_log::{LogConfig, LogDirectory, PartitionLog, Patch, ScrubStep, TruncatedRecords};
 use keld_types::Offset;
+use std::path::Path;
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -101,4 +102,30 @@ fn a_scrub_finding_does_not_stop_appends_and_a_truncation_is_no_finding() {
     scrub(&mut log);
     assert!(log.trouble().unwrap().contains("offset 0 to 1"));
     assert_eq!(append(&mut log, &[b"next"]).first_offset, offset(2));
+}
+
+#[test]
+fn truncated_committed_records_are_kept_in_a_bounded_number_of_files() {
+    let (disk, _directory, mut log, bytes) = written(0);
+    let size = bytes.len() / 5;
+    let list = |disk: &SimDisk| TruncatedRecords::list(disk, &Path::new(DIR).join("topic-0"));
+    log.set_high_watermark(offset(4));
+    log.keep_committed_from(offset(2), NOW);
+    log.truncate_to(offset(2), NOW).unwrap();
+
+    let disk = disk.crashed(Crash::PowerLossAll);
+    let copies = list(&disk).unwrap();
+    let [copy] = &copies[..] else { panic!("{copies:?}") };
+    assert_eq!((copy.from, copy.to, copy.is_complete), (offset(2), offset(4), true));
+    assert_eq!(disk.content(&copy.path).unwrap(), bytes[2 * size..4 * size]);
+
+    let directory = open_directory(&disk);
+    let mut log = open_log(&directory, &LogConfig::default()).unwrap();
+    assert_eq!(read_values(&mut log).unwrap().len(), 2);
+    log.set_high_watermark(offset(2));
+    for later in 1..=10 {
+        log.keep_committed_from(offset(1), NOW + later);
+    }
+    let times: Vec<i64> = list(&disk).unwrap().iter().map(|it| it.truncated_ms - NOW).collect();
+    assert_eq!(times, [3, 4, 5, 6, 7, 8, 9, 10]);
 }
