@@ -17,6 +17,10 @@ use keld_types::Offset;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// The least age of a segment that is rolled for its records' timestamps, unless the lag itself is
+/// shorter. Otherwise a producer of old timestamps would cause a roll at every check.
+const ROLL_AGE_MIN_MS: i64 = 60_000;
+
 /// The range and size of a log's compactable data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compactable {
@@ -94,6 +98,27 @@ impl Drop for CompactionState {
 }
 
 impl PartitionLog {
+    /// Rolls the active segment if its first record is older than `max.compaction.lag.ms`. An
+    /// append does the same, but an idle partition has none.
+    pub fn roll_if_compaction_is_overdue(&mut self, now_ms: i64) -> Result<(), LogError> {
+        let lag_ms = self.config.max_compaction_lag_ms;
+        if !self.config.compact || lag_ms == i64::MAX || !self.damaged.is_empty() {
+            return Ok(());
+        }
+        self.check_usable()?;
+
+        let base = self.active_base();
+        let loaded = self.load_first_timestamp(base);
+        self.note(loaded)?;
+        let is_overdue = self.segments.get(&base).is_some_and(|active| {
+            let first_ms = active.first_timestamp.filter(|timestamp| *timestamp > 0);
+            active.size > 0
+                && now_ms.saturating_sub(first_ms.unwrap_or(active.created_ms)) > lag_ms
+                && now_ms.saturating_sub(active.created_ms) >= lag_ms.min(ROLL_AGE_MIN_MS)
+        });
+        if is_overdue { self.roll(now_ms) } else { Ok(()) }
+    }
+
     /// Returns the offset range and size of the data that compaction could process now, or `None`
     /// if the log cannot be compacted.
     pub fn compactable(&mut self, now_ms: i64) -> Result<Option<Compactable>, LogError> {

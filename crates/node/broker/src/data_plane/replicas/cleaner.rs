@@ -197,6 +197,11 @@ impl Cleaner {
             if !log.config().compact {
                 return Ok(None);
             }
+            if let Err(error) = log.roll_if_compaction_is_overdue(now_ms) {
+                // The sealed segments can still be compacted, which may free the missing space.
+                let partition = log.partition();
+                tracing::warn!(%partition, %error, "cannot roll a segment for compaction");
+            }
             let deleted = log.take_old_segments(now_ms)?;
             let removal = log.is_removal_due(now_ms).then(|| log.removal());
             let found = log.compactable(now_ms)?;

@@ -199,3 +199,23 @@ fn an_acknowledged_delete_records_survives_a_crash_of_every_replica() {
         assert_eq!(log.unwrap().log_start_offset(), Offset::new(6), "broker {id}");
     }
 }
+
+#[test]
+fn an_idle_partition_is_compacted_after_the_maximum_lag() {
+    let cluster = Cluster::with(2, |id| {
+        let mut options = compacting(id);
+        options.retain(|(name, _)| *name != "log.roll.ms");
+        options.push(("log.cleaner.max.compaction.lag.ms", "20000".to_owned()));
+        options
+    });
+    cluster.create(1, &[&[1, 2]]);
+    write(&cluster, "deleted", Some("old"));
+    write(&cluster, "deleted", Some("new"));
+    cluster.run_for(10_000);
+    assert_eq!(tombstones(&cluster, 1), [false, false]);
+
+    cluster.run_for(15_000);
+    for broker in [1, 2] {
+        assert_eq!(tombstones(&cluster, broker), [false], "broker {broker}");
+    }
+}
