@@ -4,10 +4,13 @@
 //! finding is reported and repaired, but unlike damage that recovery finds, it does not stop
 //! appends or retention: the log's offsets and producer state are still right.
 
+mod index_check;
+
 use super::{DamageLocation, DamagedRange, PartitionLog};
 use crate::error::LogError;
 use crate::file_names::SegmentFile;
 use crate::segment_scan::{HeaderScan, SCAN_WINDOW, ScanError};
+use index_check::IndexCheck;
 use keld_env::{File, OpenMode};
 use keld_record::{BatchHeader, HEADER_LENGTH};
 use keld_types::Offset;
@@ -31,6 +34,9 @@ pub struct SegmentScrub {
     next: Offset,
     /// The position and header of the last intact batch.
     previous: Option<(u64, BatchHeader)>,
+    /// `None` for the active segment, whose indexes are in memory, and after a suspect batch.
+    indexes: Option<IndexCheck>,
+    corrupt_ranges: u64,
 }
 
 /// The result of [`SegmentScrub::step`].
@@ -59,12 +65,26 @@ impl SegmentScrub {
         self.position
     }
 
+    /// The number of corrupt ranges that the log has confirmed.
+    pub fn corrupt_ranges(&self) -> u64 {
+        self.corrupt_ranges
+    }
+
+    /// Whether the scrub is done and has found a wrong index. The caller then passes it to
+    /// [`PartitionLog::repair_indexes`].
+    pub fn has_wrong_index(&self) -> bool {
+        self.position >= self.size && self.indexes.as_ref().is_some_and(|check| !check.is_right())
+    }
+
     /// Verifies about `bytes` more bytes, and at least one batch. Blocks on I/O.
     pub fn step(&mut self, bytes: u64) -> ScrubStep {
         let file = Arc::clone(&self.file);
         let mut window = vec![0; SCAN_WINDOW];
         let mut scan = HeaderScan::new(file.as_ref(), self.position, self.size, &mut window);
         let stop = self.position.saturating_add(bytes.max(1));
+        if let Some(check) = &mut self.indexes {
+            check.load();
+        }
 
         while self.position < self.size {
             if self.position >= stop {
@@ -72,6 +92,9 @@ impl SegmentScrub {
             }
             match self.intact_batch(&mut scan) {
                 Ok(Some(header)) => {
+                    if let Some(check) = &mut self.indexes {
+                        check.pass(self.base, self.position, &header);
+                    }
                     self.previous = Some((self.position, header));
                     self.position = scan.position();
                     self.next = header.next_offset();
@@ -116,8 +139,10 @@ impl PartitionLog {
             if segment.size == 0 || end <= self.local_start || is_known {
                 return None;
             }
+            let open = |kind| self.open_for_scrub(kind, base);
+            let kinds = [SegmentFile::OffsetIndex, SegmentFile::TimeIndex];
             Some(SegmentScrub {
-                file: self.open_for_scrub(base)?,
+                file: open(SegmentFile::Log)?,
                 identity: self.identity(),
                 base,
                 size: segment.size,
@@ -125,6 +150,8 @@ impl PartitionLog {
                 position: 0,
                 next: base,
                 previous: None,
+                indexes: later.map(|_| IndexCheck::new(kinds.map(open))),
+                corrupt_ranges: 0,
             })
         })
     }
@@ -133,6 +160,7 @@ impl PartitionLog {
     /// is corrupt. The scrub then continues with the next intact batch, or ends if the segment has
     /// changed. Blocks on I/O.
     pub fn confirm_corruption(&mut self, scrub: &mut SegmentScrub) -> Result<(), LogError> {
+        scrub.indexes = None;
         self.check_segment(scrub.base)?;
         if !self.is_corrupt_now(scrub) {
             scrub.position = scrub.size;
@@ -144,6 +172,7 @@ impl PartitionLog {
         let resume = resume.filter(|(_, offset)| (from.next()..scrub.end).contains(offset));
         (scrub.position, scrub.next) = resume.unwrap_or((scrub.size, scrub.end));
 
+        scrub.corrupt_ranges += 1;
         let range = DamagedRange { from, to: scrub.next };
         let location = DamageLocation { base, range, start, end: Some(scrub.position) };
         let is_new = !self.scrub_findings.iter().any(|it| (it.base, it.start) == (base, start));
@@ -153,6 +182,36 @@ impl PartitionLog {
                 %from, to = %range.to, "the scrub found corrupt records"
             );
             self.scrub_findings.push(location);
+        }
+        Ok(())
+    }
+
+    /// Rebuilds and rewrites the indexes of the segment of `scrub`. Returns `false` if the segment
+    /// has changed meanwhile. Blocks on I/O.
+    pub fn repair_indexes(&mut self, scrub: &SegmentScrub) -> Result<bool, LogError> {
+        self.check_usable()?;
+        let is_unchanged = scrub.identity == self.identity()
+            && self.damaged.is_empty()
+            && self.is_compaction_settled()
+            && self.segment_size(scrub.base) == scrub.size;
+        if !is_unchanged {
+            return Ok(false);
+        }
+
+        tracing::warn!(
+            partition = %self.partition, base_offset = %scrub.base,
+            "the scrub found an index that does not match the log; rebuilding it"
+        );
+        self.origin.is_unchanged = false;
+        let result = self.rewrite_indexes(scrub.base);
+        self.note(result).map(|()| true)
+    }
+
+    /// A crash in between leaves a shorter index, which is still valid.
+    fn rewrite_indexes(&mut self, base: Offset) -> Result<(), LogError> {
+        self.rebuild_indexes(base)?;
+        for file in self.seal(base)? {
+            file.sync_data().map_err(|error| self.shared.failure("sync", &self.dir, error))?;
         }
         Ok(())
     }
@@ -171,7 +230,8 @@ impl PartitionLog {
         let is_unchanged = scrub.identity == self.identity()
             && self.damaged.is_empty()
             && self.segment_size(scrub.base) >= scrub.size;
-        let Some(file) = self.open_for_scrub(scrub.base).filter(|_| is_unchanged) else {
+        let Some(file) = self.open_for_scrub(SegmentFile::Log, scrub.base).filter(|_| is_unchanged)
+        else {
             return false;
         };
         let is_same_file = scrub.previous.is_none_or(|(position, header)| {
@@ -181,9 +241,9 @@ impl PartitionLog {
         is_same_file && matches!(scrub.step(1), ScrubStep::Suspect)
     }
 
-    /// Opens a segment outside the file cache, so that an idle partition keeps no descriptor.
-    fn open_for_scrub(&self, base: Offset) -> Option<Arc<dyn File>> {
-        let path = SegmentFile::Log.path(&self.dir, base);
+    /// Opens a file outside the file cache, so that an idle partition keeps no descriptor.
+    fn open_for_scrub(&self, kind: SegmentFile, base: Offset) -> Option<Arc<dyn File>> {
+        let path = kind.path(&self.dir, base);
         self.shared.disk.open(&path, OpenMode::Read).ok().filter(|_| self.is_compaction_settled())
     }
 }

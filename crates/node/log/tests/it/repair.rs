@@ -129,3 +129,32 @@ fn truncated_committed_records_are_kept_in_a_bounded_number_of_files() {
     let times: Vec<i64> = list(&disk).unwrap().iter().map(|it| it.truncated_ms - NOW).collect();
     assert_eq!(times, [3, 4, 5, 6, 7, 8, 9, 10]);
 }
+
+#[test]
+fn every_corrupt_index_byte_is_found_and_rebuilt() {
+    let config = LogConfig { index_interval_bytes: 1, ..LogConfig::default() };
+    let (disk, _directory, mut log) = fresh(&config);
+    for later in 0..4 {
+        append_bytes(&mut log, &batch(&[b"value"], NOW + later, None), 0, NOW).unwrap();
+    }
+    log.roll(NOW).unwrap();
+    log.flush(NOW).unwrap();
+    let finished = |log: &PartitionLog| {
+        let mut scrub = log.start_scrub(Offset::ZERO).unwrap();
+        assert!(matches!(scrub.step(1 << 20), ScrubStep::Done));
+        scrub
+    };
+    assert!(!finished(&log).has_wrong_index());
+
+    for name in ["00000000000000000000.index", "00000000000000000000.timeindex"] {
+        let intact = disk.content(&file(name)).unwrap();
+        assert!(intact.len() >= 24, "{name}");
+        for position in 0..intact.len() {
+            disk.flip_bits(&file(name), position as u64, 1).unwrap();
+            let scrub = finished(&log);
+            assert!(scrub.has_wrong_index(), "{name}, byte {position}");
+            assert!(log.repair_indexes(&scrub).unwrap());
+            assert_eq!(disk.content(&file(name)).unwrap(), intact, "{name}, byte {position}");
+        }
+    }
+}
