@@ -12,6 +12,7 @@ mod metric_history;
 pub mod otlp;
 mod query_response;
 mod slow_requests;
+mod storage;
 mod tiering;
 
 pub use consumer_lag::{
@@ -29,6 +30,10 @@ pub use query_response::{
     QuotaProfile, SlowRequest, TopicSize,
 };
 pub use slow_requests::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};
+pub use storage::{
+    ProducerIdClient, StorageQuery, StorageResponse, StorageStatus, StorageTask, TaskProgress,
+    Truncation,
+};
 pub use tiering::{
     FaultKind, PartitionTiering, RemoteUsage, RestorePoint, StoreRequests, StoreStatus,
     TieringFault, TieringStatus,

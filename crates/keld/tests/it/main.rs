@@ -23,6 +23,7 @@ mod record_search;
 mod redrive;
 mod skip_record;
 mod sql_executable;
+mod storage_tasks;
 mod topic_rename;
 mod topic_repartition;
 mod topics;

@@ -19,6 +19,7 @@ use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::{LogDirectories, LogsError};
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::task_runs::TaskRuns;
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::replicas::{peer_repair, scrubber};
 use crate::data_plane::schema_validation_settings::{SchemaProvider, SchemaRules};
@@ -99,6 +100,7 @@ pub struct Node {
     moves: Arc<DirectoryMoves>,
     schemas: Arc<SchemaRules>,
     cleaner: Arc<Cleaner>,
+    task_runs: Arc<TaskRuns>,
     assignments: Arc<Assignments>,
     /// `None` if tiered storage is off.
     tiering: Option<Arc<TieringManager>>,
@@ -211,6 +213,7 @@ impl Node {
             moves: data_plane.moves,
             schemas: data_plane.schemas,
             cleaner: data_plane.cleaner,
+            task_runs: data_plane.task_runs,
             assignments: data_plane.assignments,
             #[cfg(test)]
             remote: base.remote,
@@ -286,7 +289,11 @@ impl Node {
         spawn.spawn("background", Box::pin(Arc::clone(&self.maintenance).run()));
         spawn.spawn("cleaner", Box::pin(Arc::clone(&self.cleaner).run()));
         if roles.broker {
-            let scrub = scrubber::run(Arc::clone(&self.node_context), Arc::clone(&self.partitions));
+            let scrub = scrubber::run(
+                Arc::clone(&self.node_context),
+                Arc::clone(&self.partitions),
+                Arc::clone(&self.task_runs),
+            );
             spawn.spawn("scrub", Box::pin(scrub));
             let repair = peer_repair::run(Arc::clone(&self.assignments));
             spawn.spawn("repair", Box::pin(repair));

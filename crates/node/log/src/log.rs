@@ -296,6 +296,11 @@ impl PartitionLog {
         self.producers.infos().collect()
     }
 
+    /// The number of known producers.
+    pub fn producer_count(&self) -> usize {
+        self.producers.entries().len()
+    }
+
     /// The state of one producer, if known.
     pub fn producer(&self, id: ProducerId) -> Option<ProducerInfo> {
         self.producers.info(id)

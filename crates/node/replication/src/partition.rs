@@ -319,6 +319,11 @@ impl Partition {
         result
     }
 
+    /// The number of producers whose state this replica keeps in memory.
+    pub fn producer_count(&self) -> usize {
+        self.peek(|state| state.log.as_ref().map_or(0, PartitionLog::producer_count))
+    }
+
     /// The replica's log directory, or `None` while it is offline.
     pub fn log_dir(&self) -> Option<PathBuf> {
         self.peek(|state| state.log.as_ref().map(|log| log.log_dir().to_owned()))

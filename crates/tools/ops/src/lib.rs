@@ -33,6 +33,7 @@ pub mod security_audit;
 pub mod shared_reports;
 pub mod slow_requests;
 pub mod start_positions;
+pub mod storage_tasks;
 pub mod subjects;
 pub mod time_spec;
 pub mod topics;

@@ -9,4 +9,6 @@ pub(crate) mod partitions;
 pub(crate) mod peer_repair;
 pub(crate) mod scrubber;
 pub(crate) mod settings;
+pub(crate) mod storage_queries;
+pub(crate) mod task_runs;
 pub(crate) mod throttles;

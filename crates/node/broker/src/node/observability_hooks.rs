@@ -302,6 +302,7 @@ impl Node {
             offline_partitions: offline,
             under_replicated_partitions,
             unclean_truncations: self.fetchers.unclean_truncations(),
+            producer_states: partitions.iter().map(|partition| partition.producer_count()).sum(),
             metadata_offset: image.provenance.offset.get(),
             telemetry_pushes,
             telemetry_bytes,

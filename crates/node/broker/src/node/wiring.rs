@@ -17,6 +17,8 @@ use crate::data_plane::replicas::directory_moves::{DirectoryMoves, MoveParts};
 use crate::data_plane::replicas::fetchers::{Fetchers, RemoteStates};
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::storage_queries::StorageQueries;
+use crate::data_plane::replicas::task_runs::TaskRuns;
 use crate::data_plane::replicas::throttles::Throttles;
 use crate::data_plane::schema_validation_settings::SchemaRules;
 use crate::links::Links;
@@ -82,6 +84,7 @@ pub(super) struct DataPlane {
     pub(super) fetchers: Arc<Fetchers>,
     pub(super) moves: Arc<DirectoryMoves>,
     pub(super) cleaner: Arc<Cleaner>,
+    pub(super) task_runs: Arc<TaskRuns>,
     pub(super) schemas: Arc<SchemaRules>,
     pub(super) tiering: Option<Arc<TieringManager>>,
     /// `None` if tiered storage is off.
@@ -211,6 +214,7 @@ impl DataPlane {
             fetchers,
             moves,
             cleaner,
+            task_runs: Arc::default(),
             schemas,
             tiering,
             reader,
@@ -407,6 +411,7 @@ impl Components {
                 markers: coordinators.transactions.markers(),
                 groups: Arc::clone(&coordinators.groups),
                 producer_ids: Arc::clone(&coordinators.producer_ids),
+                producer_id_usage: Arc::clone(&base.metrics.producer_ids),
             }),
             share_states: Arc::clone(&coordinators.share_states),
             shares: Arc::new(SharesApi {
@@ -434,6 +439,13 @@ impl Components {
                 links: Arc::clone(&coordinators.links),
                 catalog: coordinators.catalog.clone(),
                 diagnostics: Arc::clone(diagnostics),
+                storage: Arc::new(StorageQueries {
+                    node_context: Arc::clone(&base.node_context),
+                    partitions: Arc::clone(&data_plane.partitions),
+                    cleaner: Arc::clone(&data_plane.cleaner),
+                    runs: Arc::clone(&data_plane.task_runs),
+                    producer_ids: Arc::clone(&base.metrics.producer_ids),
+                }),
                 schemas: Arc::clone(&data_plane.schemas),
             }),
             quorum: Arc::new(QuorumApi {

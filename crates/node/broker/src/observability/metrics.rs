@@ -10,6 +10,7 @@ mod prometheus_text;
 mod quotas;
 mod tiering;
 
+use crate::data_plane::producer_id_usage::ProducerIdUsage;
 use crate::data_plane::replicas::cleaner::CleanerMetrics;
 use crate::data_plane::replicas::throttles::ThrottleStats;
 use crate::links::{FailoverStats, MirrorStats};
@@ -81,6 +82,7 @@ pub(crate) struct Snapshot {
     pub(crate) offline_partitions: usize,
     pub(crate) under_replicated_partitions: usize,
     pub(crate) unclean_truncations: u64,
+    pub(crate) producer_states: usize,
     pub(crate) metadata_offset: i64,
     pub(crate) telemetry_pushes: u64,
     pub(crate) telemetry_bytes: u64,
@@ -114,6 +116,7 @@ pub(crate) struct Metrics {
     tiering: TieringMetrics,
     kafka: Mutex<jmx_compatible::PreviousScrape>,
     pub(crate) cleaner: Arc<CleanerMetrics>,
+    pub(crate) producer_ids: Arc<ProducerIdUsage>,
 }
 
 #[derive(Debug, Default)]
@@ -176,16 +179,18 @@ impl Metrics {
         gauges.register(&mut registry);
         counters.register(&mut registry);
         let cleaner = Arc::new(CleanerMetrics::register(&mut registry));
+        let producer_ids = Arc::new(ProducerIdUsage::register(&mut registry));
         let mirrors = MirrorMetrics::register(&mut registry);
         let tiering = TieringMetrics::register(&mut registry);
         let kafka = Mutex::default();
-        Self { registry, times, gauges, counters, mirrors, tiering, kafka, cleaner }
+        Self { registry, times, gauges, counters, mirrors, tiering, kafka, cleaner, producer_ids }
     }
 
     /// Renders all metrics.
     pub(crate) fn render(&self, snapshot: &Snapshot, format: MetricsFormat) -> String {
         self.gauges.set(snapshot);
         self.counters.set(snapshot);
+        self.producer_ids.set_stored(snapshot.producer_states);
         for api in self.times.apis() {
             let requests = self.counters.requests.get_or_create(&ApiLabel { api: api.name() });
             raise(&requests, api.total.count());

@@ -17,6 +17,7 @@ mod registration;
 mod repair;
 mod replication;
 mod sick_disks;
+mod storage_queries;
 mod throttles;
 mod transactions;
 

@@ -505,6 +505,8 @@ pub struct TransactionConfig {
     pub producer_id_expiration_ms: i32,
     /// The interval between checks for expired producer IDs.
     pub producer_id_expiration_check_interval_ms: i32,
+    /// `keld.producer.ids.per.minute`: the limit on new producer IDs per user and host.
+    pub producer_ids_per_minute: i32,
     /// The partition count, replication factor and segment size of `__transaction_state`.
     pub topic: StateTopicConfig,
     /// The `min.insync.replicas` of `__transaction_state`.
@@ -535,6 +537,7 @@ impl TransactionConfig {
             producer_id_expiration_ms: parsed.int("producer.id.expiration.ms"),
             producer_id_expiration_check_interval_ms: parsed
                 .int("producer.id.expiration.check.interval.ms"),
+            producer_ids_per_minute: parsed.int("keld.producer.ids.per.minute"),
             topic: StateTopicConfig {
                 num_partitions: parsed.int("transaction.state.log.num.partitions"),
                 replication_factor: parsed.short("transaction.state.log.replication.factor"),

@@ -18,7 +18,9 @@ use keld_kafka_tools::scripts::{of_all_brokers, usable};
 use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE, REQUEST_TIMEOUT};
 use keld_ops::cluster::{info, reassignments};
 use keld_ops::command_error::Outcome;
+use keld_ops::storage_tasks;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
+use keld_terminal::progress::TerminalMonitor;
 use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
@@ -30,6 +32,7 @@ Examples:
   keld cluster moves --watch
   keld cluster moves --cancel
   keld cluster slow                  # the slowest requests of the last hour
+  keld cluster scrub                 # verify all stored records now
   keld cluster info
   keld cluster quorum
   keld cluster features -o json
@@ -41,6 +44,10 @@ Examples:
   keld cluster health
   keld cluster health --json | jq .findings
   until keld cluster health -b broker-1:9092 >/dev/null; do sleep 5; done";
+
+const SCRUB_HELP: &str = "\
+Each broker reads at `keld.scrub.bytes.per.second`, and continues if the command is interrupted.
+If a scrub is already running, the command waits for that one.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Cluster {
@@ -84,6 +91,16 @@ pub(super) enum Cluster {
     },
     /// Show the slowest requests of the last hour with their latency breakdown.
     Slow {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Verify all stored records and indexes now. Exit status 0 means that no damage remains.
+    #[command(after_help = SCRUB_HELP)]
+    Scrub {
+        /// Broker IDs (default: all).
+        brokers: Vec<i32>,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -160,6 +177,14 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
         }
         Cluster::Slow { connect, shown } => {
             return slow_requests::run(terminal, &connect.admin(env)?, shown.form()).await;
+        }
+        Cluster::Scrub { brokers, connect, shown } => {
+            let monitor = &mut TerminalMonitor::new(terminal, env);
+            let report = storage_tasks::scrub(&connect.admin(env)?, &brokers, monitor).await?;
+            let columns =
+                ["broker", "replicas", "verified_bytes", "corrupt_ranges", "rebuilt_indexes"];
+            print_list(terminal, shown.form(), &columns, &report.brokers);
+            report.outcome?;
         }
         Cluster::Balancer(verb) => return balancer::run(terminal, env, verb).await,
         Cluster::Undrain(verb) => return reassign::undrain(terminal, env, verb).await,

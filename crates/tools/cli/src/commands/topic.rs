@@ -12,6 +12,7 @@ use keld_env::Env;
 use keld_ops::command_error::Outcome;
 use keld_ops::partitioners::{Partitioner, growth_warning};
 use keld_ops::shared_arguments::topic_name;
+use keld_ops::storage_tasks;
 use keld_ops::text_formatting::plural;
 use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
 use keld_ops::topics::repartition::{RepartitionRequest, repartition};
@@ -37,6 +38,7 @@ Examples:
   keld topic copy orders orders-before
   keld topic copy orders orders-12 -p 12  # another partition count, with each key in order
   keld topic trim orders --to 7d          # preview the records to delete
+  keld topic compact customers            # remove replaced values now
   keld topic delete orders
   keld topic undelete orders              # during the grace period
   keld topic save orders                  # back up to orders.keld; restore with `keld topic load`";
@@ -158,6 +160,15 @@ pub(super) enum Topic {
     },
     /// Delete a topic's oldest records. Only a preview without `--execute`.
     Trim(Trim),
+    /// Compact every replica of a compacted topic now, including its newest records.
+    Compact {
+        /// Topic name.
+        topic: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
     /// Save a topic to a file: configs and records with their offsets, timestamps and headers.
     Save(backup::Save),
     /// Restore a topic from a saved file.
@@ -194,6 +205,15 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
             reassign::set_replication_factor(terminal, env, verb).await?;
         }
         Topic::Trim(verb) => trim(terminal, env, verb).await?,
+        Topic::Compact { topic, connect, shown } => {
+            let topic = topic_name(&topic)?;
+            connect.confirm(terminal, &format!("compact {topic}"))?;
+            let monitor = &mut TerminalMonitor::new(terminal, env);
+            let report = storage_tasks::compact(&connect.admin(env)?, &topic, monitor).await?;
+            let columns = ["broker", "replicas", "bytes_before", "removed_bytes"];
+            print_list(terminal, shown.form(), &columns, &report.brokers);
+            report.outcome?;
+        }
         Topic::Create { names, partitions, replicas, config, if_not_exists, connect, shown } => {
             let names = topics::names(&names)?;
             let request =

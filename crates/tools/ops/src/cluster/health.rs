@@ -16,6 +16,7 @@ mod pipes_and_lag;
 mod quorum;
 mod registry;
 mod snapshot_checks;
+mod storage;
 mod tiering;
 
 #[cfg(test)]
@@ -25,7 +26,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
 use keld_types::TopicName;
 use keld_wire::messages::DescribeQuorumResponse;
@@ -35,6 +36,7 @@ pub use self::disks::DiskUse;
 pub use self::finding::{Area, Finding, Level};
 pub use self::lag::LagOverview;
 pub use self::quorum::{QuorumStatus, ReplicaLag};
+pub use self::storage::{ScrubAge, human_age};
 use super::hidden_topics::{GRANT_HINT, HiddenTopics};
 use super::state_snapshot::ClusterSnapshot;
 use crate::command_error::Failure;
@@ -75,6 +77,9 @@ pub struct HealthReport {
     pub disks: Vec<DiskUse>,
     /// The lag of the consumer groups. `None` if it could not be measured.
     pub lag: Option<LagOverview>,
+    /// The age of the last scrub of each broker that responds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scrubs: Vec<ScrubAge>,
     /// The problems and notes that the health check found, most severe first.
     pub findings: Vec<Finding>,
 }
@@ -98,9 +103,12 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     let mut report = report(&symptoms);
     let snapshot = &symptoms.snapshot;
     let hidden = HiddenTopics::find(admin, snapshot).await?;
-    let (findings, (of_workloads, lag)) =
-        join(active_checks::check(admin, snapshot), pipes_and_lag::check(admin, snapshot).boxed())
-            .await;
+    let (findings, (of_workloads, lag), (of_storage, scrubs)) = join3(
+        active_checks::check(admin, snapshot),
+        pipes_and_lag::check(admin, snapshot).boxed(),
+        storage::check(admin, snapshot).boxed(),
+    )
+    .await;
     if let Some(hidden) = hidden.description() {
         report.partial = true;
         report.needs_attention = true;
@@ -109,6 +117,8 @@ pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure>
     }
     report.add(findings);
     report.add(of_workloads);
+    report.add(of_storage);
+    report.scrubs = scrubs;
     report.lag = lag;
     Ok(report)
 }
@@ -171,6 +181,7 @@ fn report(symptoms: &Symptoms) -> HealthReport {
         quorum: quorum::status(&symptoms.quorum),
         disks: disks::usage(snapshot),
         lag: None,
+        scrubs: Vec::new(),
         findings: Vec::new(),
     };
     report.add(diagnose(symptoms));

@@ -11,6 +11,7 @@
 //! after the backoff.
 
 mod metrics;
+mod on_demand;
 
 pub(crate) use metrics::CleanerMetrics;
 
@@ -26,7 +27,7 @@ use keld_types::{Offset, TopicIdPartition, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 /// The maximum bytes that one step of a log compaction reads and writes when it is not throttled.
 const STEP_BYTES: u64 = 8 << 20;
@@ -45,6 +46,8 @@ pub(crate) struct Cleaner {
     ended: Notify,
     /// The number of log cleaner tasks that are still running and may access log directories.
     tasks: watch::Sender<usize>,
+    /// Lets one compaction on demand run beside the `log.cleaner.threads` others.
+    on_demand: Semaphore,
 }
 
 #[derive(Debug, Default)]
@@ -92,6 +95,7 @@ impl Cleaner {
             state: Mutex::default(),
             ended: Notify::new(),
             tasks: watch::Sender::default(),
+            on_demand: Semaphore::new(1),
         }
     }
 
@@ -177,8 +181,9 @@ impl Cleaner {
         }
         self.metrics.looked(max_ratio, max_delay_ms);
         let (_, partition) = dirtiest?;
-        self.state().in_progress.insert(partition.topic_partition().clone());
-        Some(partition)
+        // A compaction on demand may have taken the log meanwhile.
+        let is_free = self.state().in_progress.insert(partition.topic_partition().clone());
+        is_free.then_some(partition)
     }
 
     fn may_clean(&self, partition: &Partition) -> bool {

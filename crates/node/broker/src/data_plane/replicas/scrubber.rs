@@ -2,11 +2,14 @@
 //! `keld.scrub.bytes.per.second`. Health reports what it finds, and `peer_repair` repairs it.
 //!
 //! Progress is not stored. A pass starts at a random partition, so that a node that restarts often
-//! still reaches all of them.
+//! still reaches all of them. `keld cluster scrub` starts an extra pass, or waits for the one that
+//! is running.
 
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::partitions::PartitionTable;
-use keld_log::{ScrubStep, SegmentScrub};
+use crate::data_plane::replicas::task_runs::{TaskRun, TaskRuns};
+use keld_diagnostics::StorageTask;
+use keld_log::{LogError, ScrubStep, SegmentScrub};
 use keld_replication::Partition;
 use keld_types::Offset;
 use std::ops::ControlFlow;
@@ -23,7 +26,11 @@ const STEP_BYTES: u64 = 256 << 10;
 const STEP_COST_MIN: u64 = 16 << 10;
 
 /// Scrubs the node's partitions at each interval until the node stops.
-pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) {
+pub(crate) async fn run(
+    node_context: Arc<NodeContext>,
+    partitions: Arc<PartitionTable>,
+    runs: Arc<TaskRuns>,
+) {
     let clock = &node_context.env.clock;
     let mut began = clock.monotonic();
     let mut delay_max = FIRST_DELAY_MAX;
@@ -36,23 +43,62 @@ pub(crate) async fn run(node_context: Arc<NodeContext>, partitions: Arc<Partitio
         began = clock.monotonic();
         delay_max = Duration::MAX;
 
-        if let Some(bytes) = pass(&node_context, &partitions).await {
-            let took = clock.monotonic() - began;
-            tracing::info!(bytes, ?took, "scrubbed all segments");
+        if let Some(run) = runs.begin(&StorageTask::Scrub) {
+            scrub_all(&node_context, &partitions, run).await;
         }
     }
 }
 
+/// Scrubs every partition once, and reports the damage that remains afterwards.
+pub(crate) async fn scrub_all(
+    node_context: &NodeContext,
+    partitions: &Arc<PartitionTable>,
+    run: TaskRun,
+) {
+    let clock = &node_context.env.clock;
+    let began = clock.monotonic();
+    let Some(bytes) = pass(node_context, partitions, &run).await else { return };
+
+    let partitions = Arc::clone(partitions);
+    let look = move || remaining_problems(&partitions);
+    let Some(problems) = node_context.env.block("scrub", look).await else { return };
+    for problem in problems {
+        run.add_problem(problem);
+    }
+
+    let took = clock.monotonic() - began;
+    tracing::info!(bytes, ?took, "scrubbed all segments");
+    run.complete(clock.monotonic());
+}
+
+/// Describes the replicas that are damaged, or that the scrub could not read. Blocks.
+fn remaining_problems(partitions: &PartitionTable) -> Vec<String> {
+    partitions.check_files();
+    let problem = |partition: &Arc<Partition>| {
+        let offline = || (!partition.is_online()).then(|| "the log is offline".to_owned());
+        let reason = partition.trouble().or_else(offline)?;
+        Some(format!("{}: {reason}", partition.topic_partition()))
+    };
+    partitions.partitions().iter().filter_map(problem).collect()
+}
+
 /// The allowed bytes per second, or `None` if the scrub is disabled.
-fn rate(node_context: &NodeContext) -> Option<u64> {
+pub(crate) fn rate(node_context: &NodeContext) -> Option<u64> {
     u64::try_from(node_context.config().log.scrub_bytes_per_second).ok().filter(|rate| *rate > 0)
 }
 
 /// Returns the bytes read, or `None` if the node stops or the scrub is disabled meanwhile.
-async fn pass(node_context: &NodeContext, partitions: &PartitionTable) -> Option<u64> {
+async fn pass(
+    node_context: &NodeContext,
+    partitions: &PartitionTable,
+    run: &TaskRun,
+) -> Option<u64> {
     let mut partitions = partitions.partitions();
     let first = node_context.env.random.next_u64().checked_rem(partitions.len() as u64);
     partitions.rotate_left(first.unwrap_or(0) as usize);
+
+    let total_bytes = partitions.iter().map(|partition| partition.size_bytes()).sum();
+    run.update(|progress| progress.total_bytes = total_bytes);
 
     let mut bytes = 0;
     for partition in partitions {
@@ -64,8 +110,9 @@ async fn pass(node_context: &NodeContext, partitions: &PartitionTable) -> Option
             let start = move || held.with_log(|log| log.start_scrub(from)).flatten();
             let Some(scrub) = node_context.env.block("scrub", start).await? else { break };
             from = scrub.end_offset();
-            bytes += scrub_segment(node_context, &partition, scrub).await?;
+            bytes += scrub_segment(node_context, &partition, scrub, run).await?;
         }
+        run.update(|progress| progress.replicas += 1);
     }
     Some(bytes)
 }
@@ -74,6 +121,7 @@ async fn scrub_segment(
     node_context: &NodeContext,
     partition: &Arc<Partition>,
     mut scrub: SegmentScrub,
+    run: &TaskRun,
 ) -> Option<u64> {
     loop {
         let rate = rate(node_context)?;
@@ -83,31 +131,57 @@ async fn scrub_segment(
         let flow;
         (flow, scrub) = node_context.env.block("scrub", work).await?;
 
+        run.update(|progress| progress.done_bytes += scrub.position() - before);
         let cost = (scrub.position() - before).max(STEP_COST_MIN);
         let pause = Duration::from_secs_f64(cost as f64 / rate as f64);
         node_context.sleep_unless_stopped(pause).await.then_some(())?;
-        if flow.is_break() {
+        if let ControlFlow::Break(end) = flow {
+            run.update(|progress| progress.corrupt_ranges += scrub.corrupt_ranges());
+            match end {
+                Ok(Indexes::Unchanged) => {}
+                Ok(Indexes::Rebuilt) => run.update(|progress| progress.rebuilt_indexes += 1),
+                Err(error) => {
+                    let name = partition.topic_partition();
+                    tracing::warn!(partition = %name, %error, "cannot scrub a segment");
+                    run.add_problem(format!("{name}: {error}"));
+                }
+            }
             return Some(scrub.position());
         }
     }
 }
 
+/// The state of a segment's indexes after its scrub.
+enum Indexes {
+    Unchanged,
+    Rebuilt,
+}
+
 /// Verifies the next `bytes` of a segment, and tells whether more remain. Blocks.
-fn step(partition: &Partition, scrub: &mut SegmentScrub, bytes: u64) -> ControlFlow<()> {
+fn step(
+    partition: &Partition,
+    scrub: &mut SegmentScrub,
+    bytes: u64,
+) -> ControlFlow<Result<Indexes, LogError>> {
+    let mut end = Ok(Indexes::Unchanged);
     match scrub.step(bytes) {
         ScrubStep::Continue => return ControlFlow::Continue(()),
+        ScrubStep::Done if scrub.has_wrong_index() => {
+            match partition.with_log(|log| log.repair_indexes(scrub)) {
+                Some(Ok(true)) => end = Ok(Indexes::Rebuilt),
+                Some(Err(error)) => end = Err(error),
+                Some(Ok(false)) | None => {}
+            }
+        }
         ScrubStep::Done => {}
         ScrubStep::Suspect => match partition.with_log(|log| log.confirm_corruption(scrub)) {
             Some(Ok(())) => return ControlFlow::Continue(()),
-            Some(Err(error)) => {
-                let partition = partition.topic_partition();
-                tracing::warn!(%partition, %error, "cannot scrub a segment");
-            }
+            Some(Err(error)) => end = Err(error),
             None => {}
         },
         ScrubStep::Unreadable(error) => {
             partition.with_log(|log| log.note_unreadable(scrub, &error));
         }
     }
-    ControlFlow::Break(())
+    ControlFlow::Break(end)
 }

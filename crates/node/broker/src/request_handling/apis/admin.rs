@@ -31,6 +31,7 @@ use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::storage_queries::StorageQueries;
 use crate::data_plane::schema_validation_settings::SchemaRules;
 use crate::links::Links;
 use crate::network::quotas::Quotas;
@@ -56,6 +57,7 @@ pub(crate) struct AdminApi {
     /// `None` without tiered storage.
     pub(crate) catalog: Option<Arc<Catalog>>,
     pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) storage: Arc<StorageQueries>,
     pub(crate) schemas: Arc<SchemaRules>,
 }
 

@@ -13,6 +13,7 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::ProducerIds;
 use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::transactions::{Markers, Transactions};
+use crate::data_plane::producer_id_usage::ProducerIdUsage;
 use keld_types::ErrorCode;
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ pub(crate) struct TransactionsApi {
     pub(crate) markers: Arc<Markers>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) producer_ids: Arc<ProducerIds>,
+    pub(crate) producer_id_usage: Arc<ProducerIdUsage>,
 }
 
 /// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for versions before `since`.

@@ -164,6 +164,7 @@ const READ_ON_USE: &[Check] = &[
     ("keld.balancer.drained.brokers=77", "drained: {BrokerId(77)}"),
     ("keld.balancer.demoted.brokers=78", "demoted: {BrokerId(78)}"),
     ("keld.metrics.lag.max.series=66", "lag_series_max: 66"),
+    ("keld.producer.ids.per.minute=70", "producer_ids_per_minute: 70"),
     ("keld.scrub.bytes.per.second=68", "scrub_bytes_per_second: 68"),
     ("keld.scrub.interval.ms=69000", "scrub_interval_ms: 69000"),
     ("keld.topic.delete.grace.ms=67", "delete_grace_ms: 67"),

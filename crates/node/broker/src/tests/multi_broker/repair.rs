@@ -22,7 +22,7 @@ fn corrupt(disk: &SimDisk, offset: usize) {
     disk.flip_bits(Path::new(SEGMENT), position as u64, 1).unwrap();
 }
 
-fn write(cluster: &Cluster, key: &str, value: Option<&str>) {
+pub(super) fn write(cluster: &Cluster, key: &str, value: Option<&str>) {
     let now_ms =
         WALL_START_MS + keld_env::Clock::monotonic(cluster.simulation.clock()).as_millis() as i64;
     let mut batch = BatchBuilder::new(Compression::None);
@@ -115,7 +115,7 @@ fn the_scrub_repairs_a_running_leader_and_follower() {
     wait_until_intact(&cluster, &bytes);
 }
 
-fn compacting(_: i32) -> Vec<(&'static str, String)> {
+pub(super) fn compacting(_: i32) -> Vec<(&'static str, String)> {
     let options = [
         ("log.cleanup.policy", "compact"),
         ("log.cleaner.delete.retention.ms", "1000"),
@@ -135,7 +135,7 @@ fn churn(cluster: &Cluster) {
 }
 
 /// For each of a replica's records of the key `deleted`, whether it is a tombstone.
-fn tombstones(cluster: &Cluster, broker: i32) -> Vec<bool> {
+pub(super) fn tombstones(cluster: &Cluster, broker: i32) -> Vec<bool> {
     let end = cluster.replica(broker).unwrap().offsets().unwrap().high_watermark;
     let mut found = Vec::new();
     let mut next = Offset::ZERO;

@@ -60,6 +60,13 @@ fn print(terminal: &mut Terminal, report: &HealthReport) {
     let rest =
         format!("{}, {}, {quorum}", plural(topics, "topic"), plural(partitions, "partition"),);
     terminal.line(beside(&format!("{}{fenced},", plural(brokers, "broker")), &rest, columns));
+    if let Some(oldest_ms) = report.scrubs.iter().filter_map(|scrub| scrub.age_ms).max() {
+        let rest = match report.scrubs.iter().filter(|scrub| scrub.age_ms.is_none()).count() {
+            0 => String::new(),
+            count => format!(", none yet on {}", plural(count, "broker")),
+        };
+        terminal.line(format!("oldest scrub {} ago{rest}", health::human_age(oldest_ms)));
+    }
     for finding in findings {
         terminal.line("");
         terminal.line(beside(&format!("{:<9}", finding.level.name()), &finding.what, columns));
@@ -95,6 +102,7 @@ mod tests {
             partial: false,
             disks: Vec::new(),
             lag: None,
+            scrubs: Vec::new(),
             cluster_id: "c".to_owned(),
             brokers: 3,
             fenced: 1,
@@ -137,6 +145,7 @@ mod tests {
             partial: false,
             disks: Vec::new(),
             lag: None,
+            scrubs: Vec::new(),
             cluster_id: "c".to_owned(),
             brokers: 3,
             fenced: 1,

@@ -52,6 +52,10 @@ pub enum Area {
     Tiering,
     /// The distribution of replicas and leaders over the brokers.
     Balance,
+    /// The scrub, and committed records that were truncated.
+    Integrity,
+    /// The producer IDs that clients ask for.
+    Producers,
 }
 
 impl Area {
@@ -75,6 +79,8 @@ impl Area {
             Self::Registry => "the Schema Registry",
             Self::Tiering => "tiered storage",
             Self::Balance => "the balance of the brokers",
+            Self::Integrity => "the integrity of stored records",
+            Self::Producers => "the producer IDs",
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::request_handling::authorization::schema_query::SchemaQuery;
 use keld_catalog::{CatalogQuery, CatalogResponse, Problem};
 use keld_config::describe_configs::{self, ConfigEntry};
 use keld_diagnostics::{
-    DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse,
+    DELETED_TOPICS_QUERY, DeletedTopics, DiagnosticsQuery, DiagnosticsResponse, StorageQuery,
 };
 use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
@@ -68,6 +68,16 @@ pub(crate) fn handle(
         if let Some(query) = CatalogQuery::parse(name) {
             let is_allowed = context.authorize_cluster(AclOperation::Alter);
             return catalog_query(api, is_allowed.then_some(query), name.to_owned(), request);
+        }
+        if let Some(query) = StorageQuery::parse(name) {
+            let may_start = matches!(query, StorageQuery::Start(_))
+                && context.authorize_cluster(AclOperation::Alter);
+            let name = name.to_owned();
+            let response = Arc::clone(&api.storage).answer(query, may_start);
+            return Reply::later(async move {
+                let lines = response.await.lines();
+                respond(&request, entries(&name, lines.into_iter()))
+            });
         }
         if name == EXPIRY_QUERY {
             return certificates_query(Arc::clone(api), request);

@@ -1,6 +1,7 @@
 //! InitProducerId: assigns a producer id. For a transactional id, it also fences earlier producers.
 
 use super::{TransactionsApi, fenced_as};
+use crate::data_plane::producer_id_usage::Requester;
 use crate::network::reply::Reply;
 use crate::network::request_context::RequestContext;
 use keld_coordinator::{Initialize, NEVER_MS, Producer, TransactionReply};
@@ -23,6 +24,17 @@ pub(crate) fn handle(
     }
     let (api, version) = (Arc::clone(api), context.version);
     let Some(transactional_id) = &request.transactional_id else {
+        let requester = Requester {
+            user: context.principal.name(),
+            host: context.host(),
+            client_id: context.client_id(),
+        };
+        let limit = options.producer_ids_per_minute.unsigned_abs().into();
+        let now = api.node_context.env.clock.monotonic();
+        if !api.producer_id_usage.admit(requester, limit, now) {
+            // Every client retries this error. Older ones treat a quota error as fatal.
+            return refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS).into();
+        }
         return Reply::later(async move {
             match api.producer_ids.next().await {
                 Ok(id) => accepted(Producer { id, epoch: ProducerEpoch::new(0) }),

@@ -1,0 +1,181 @@
+//! Queries about a broker's storage: its status for health checks, and the tasks that an operator
+//! starts on demand. Like other diagnostics, a query is the name of a hidden broker config.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+const PREFIX: &str = "keld.storage.";
+
+/// Work that a broker does in the background, and that an operator can also start.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum StorageTask {
+    /// Verifies all local segments and their indexes.
+    Scrub,
+    /// Compacts the local replicas of the topic with this name.
+    Compact(String),
+}
+
+/// A query about a broker's storage.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StorageQuery {
+    /// Asks for the [`StorageStatus`].
+    Status,
+    /// Starts a task, and asks for its progress. Requires `ALTER` on the cluster.
+    Start(StorageTask),
+    /// Asks for the progress of a task's latest run.
+    Progress(StorageTask),
+}
+
+/// The response to a [`StorageQuery`], sent as one line of JSON.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StorageResponse {
+    /// The response to [`StorageQuery::Status`].
+    Status(StorageStatus),
+    /// The progress or the result of a task.
+    Progress(TaskProgress),
+    /// The reason why the broker cannot answer, with the next step.
+    Refused(String),
+}
+
+/// The progress of one run of a [`StorageTask`] on one broker.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TaskProgress {
+    /// Whether the run has not ended yet.
+    pub is_running: bool,
+    /// The number of replicas that the run has passed.
+    pub replicas: u64,
+    /// The size of the replicas when the run began.
+    pub total_bytes: u64,
+    /// The bytes that the run has passed.
+    pub done_bytes: u64,
+    /// The bytes that a compaction has removed.
+    pub removed_bytes: u64,
+    /// The ranges of corrupt records that a scrub has found, including those repaired since.
+    pub corrupt_ranges: u64,
+    /// The segments whose indexes a scrub has rebuilt.
+    pub rebuilt_indexes: u64,
+    /// The first few things that the run could not do, or that need an operator.
+    pub problems: Vec<String>,
+    /// The number of further problems.
+    pub omitted_problems: u64,
+}
+
+/// The state of a broker's storage beyond what DescribeLogDirs reports.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct StorageStatus {
+    /// The time since the broker started.
+    pub uptime_ms: u64,
+    /// The time since the last complete scrub ended. `None` if none has since the broker started.
+    pub scrub_age_ms: Option<u64>,
+    /// `keld.scrub.interval.ms`, or `None` if the scrub is disabled.
+    pub scrub_interval_ms: Option<u64>,
+    /// The newest truncations of committed records whose files are still on disk.
+    pub truncations: Vec<Truncation>,
+    /// The number of older ones.
+    pub omitted_truncations: usize,
+    /// The clients that asked for the most producer IDs in the last hour.
+    pub producers: Vec<ProducerIdClient>,
+}
+
+/// Committed records that a replica truncated.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Truncation {
+    /// The partition, as `topic-0`.
+    pub partition: String,
+    /// The first truncated offset.
+    pub from: i64,
+    /// The offset after the last truncated record that was committed.
+    pub to: i64,
+    /// The file with a copy of the records.
+    pub path: String,
+    /// Whether the file has all of them.
+    pub is_complete: bool,
+}
+
+/// The producer IDs that one user asked for from one host in the last hour.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ProducerIdClient {
+    /// The user name.
+    pub user: String,
+    /// The IP address.
+    pub host: String,
+    /// The `client.id` of the latest request.
+    pub client: String,
+    /// The number of IDs issued.
+    pub issued: u64,
+    /// The number of requests that exceeded the limit.
+    pub refused: u64,
+}
+
+impl fmt::Display for StorageTask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Scrub => f.write_str("scrub"),
+            Self::Compact(topic) => write!(f, "compact.{topic}"),
+        }
+    }
+}
+
+impl fmt::Display for StorageQuery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Status => write!(f, "{PREFIX}status"),
+            Self::Start(task) => write!(f, "{PREFIX}start.{task}"),
+            Self::Progress(task) => write!(f, "{PREFIX}progress.{task}"),
+        }
+    }
+}
+
+impl StorageQuery {
+    /// Parses a query from the name of the hidden broker config that encodes it.
+    pub fn parse(name: &str) -> Option<Self> {
+        let text = name.strip_prefix(PREFIX)?;
+        if text == "status" {
+            return Some(Self::Status);
+        }
+
+        let (verb, task) = text.split_once('.')?;
+        let task = match task {
+            "scrub" => StorageTask::Scrub,
+            other => StorageTask::Compact(other.strip_prefix("compact.")?.to_owned()),
+        };
+        match verb {
+            "start" => Some(Self::Start(task)),
+            "progress" => Some(Self::Progress(task)),
+            _ => None,
+        }
+    }
+}
+
+impl StorageResponse {
+    /// Encodes the response.
+    pub fn lines(&self) -> Vec<String> {
+        serde_json::to_string(self).into_iter().collect()
+    }
+
+    /// Decodes a response. Returns `None` for that of Apache Kafka or an earlier Keld version.
+    pub fn parse(lines: &[String]) -> Option<Self> {
+        serde_json::from_str(lines.first()?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn storage_queries_round_trip() {
+        for query in [
+            StorageQuery::Status,
+            StorageQuery::Start(StorageTask::Scrub),
+            StorageQuery::Progress(StorageTask::Compact("a.scrub".to_owned())),
+        ] {
+            assert_eq!(StorageQuery::parse(&query.to_string()), Some(query));
+        }
+        for other in ["keld.storage.", "keld.storage.stop.scrub", "keld.storage.start.compact"] {
+            assert_eq!(StorageQuery::parse(other), None, "{other}");
+        }
+    }
+}

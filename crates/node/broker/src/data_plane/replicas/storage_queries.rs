@@ -1,0 +1,149 @@
+//! Answers storage queries (`docs/design/diagnostics.md`): the status for health checks, and the
+//! start and progress of scrubs and compactions on demand.
+
+use super::cleaner::Cleaner;
+use super::partitions::PartitionTable;
+use super::scrubber;
+use super::task_runs::TaskRuns;
+use crate::common::node_context::NodeContext;
+use crate::data_plane::producer_id_usage::ProducerIdUsage;
+use keld_diagnostics::{StorageQuery, StorageResponse, StorageStatus, StorageTask, Truncation};
+use keld_log::TruncatedRecords;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The most truncations that a status lists, so that it fits one config value.
+const TRUNCATIONS_MAX: usize = 20;
+
+/// The components that storage queries use.
+#[derive(Debug)]
+pub(crate) struct StorageQueries {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) cleaner: Arc<Cleaner>,
+    pub(crate) runs: Arc<TaskRuns>,
+    pub(crate) producer_ids: Arc<ProducerIdUsage>,
+}
+
+/// The reason why a storage query gets no answer.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("starting a scrub or a compaction requires the ALTER permission on the cluster")]
+    Denied,
+    #[error("the scrub is disabled; set keld.scrub.bytes.per.second above 0")]
+    ScrubDisabled,
+    #[error("the log cleaner is disabled; check log.cleaner.enable and log.cleaner.threads")]
+    CleanerDisabled,
+    #[error("the broker has no replica of topic {0} yet; run the command again")]
+    NoReplica(String),
+    #[error("topic {0} is not compacted: its cleanup.policy lacks `compact`")]
+    NotCompacted(String),
+    #[error("the broker is stopping or has restarted; run the command again")]
+    Interrupted,
+}
+
+impl StorageQueries {
+    /// Answers `query`. `may_start` is whether the principal has `ALTER` on the cluster.
+    pub(crate) async fn answer(
+        self: Arc<Self>,
+        query: StorageQuery,
+        may_start: bool,
+    ) -> StorageResponse {
+        let progress = |task: &StorageTask| {
+            self.runs.progress(task).map(StorageResponse::Progress).ok_or(Refusal::Interrupted)
+        };
+        let response = match query {
+            StorageQuery::Status => {
+                let this = Arc::clone(&self);
+                let status = self.node_context.env.block("storage status", move || this.status());
+                status.await.map(StorageResponse::Status).ok_or(Refusal::Interrupted)
+            }
+            StorageQuery::Start(_) if !may_start => Err(Refusal::Denied),
+            StorageQuery::Start(task) => self.start(&task).and_then(|()| progress(&task)),
+            StorageQuery::Progress(task) => progress(&task),
+        };
+        response.unwrap_or_else(|refusal| StorageResponse::Refused(refusal.to_string()))
+    }
+
+    fn start(self: &Arc<Self>, task: &StorageTask) -> Result<(), Refusal> {
+        if self.node_context.is_stopping() {
+            return Err(Refusal::Interrupted);
+        }
+        match task {
+            StorageTask::Scrub => {
+                scrubber::rate(&self.node_context).ok_or(Refusal::ScrubDisabled)?;
+                if let Some(run) = self.runs.begin(task) {
+                    let this = Arc::clone(self);
+                    let work = async move {
+                        scrubber::scrub_all(&this.node_context, &this.partitions, run).await;
+                    };
+                    self.node_context.env.spawn.spawn("scrub", Box::pin(work));
+                }
+            }
+            StorageTask::Compact(topic) => {
+                self.check_compactable(topic)?;
+                self.runs.forget(|old| {
+                    matches!(old, StorageTask::Compact(name) if self.partitions.topic(name).is_none())
+                });
+                if let Some(run) = self.runs.begin(task) {
+                    self.cleaner.compact_topic(topic.clone(), run);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_compactable(&self, topic: &str) -> Result<(), Refusal> {
+        let entry = self.partitions.topic(topic);
+        let entry = entry.ok_or_else(|| Refusal::NoReplica(topic.to_owned()))?;
+        if !entry.partitions.values().all(|partition| partition.settings().log.compact) {
+            return Err(Refusal::NotCompacted(topic.to_owned()));
+        }
+        self.node_context.config().cleaner.runs().then_some(()).ok_or(Refusal::CleanerDisabled)
+    }
+
+    /// Blocks on I/O.
+    fn status(&self) -> StorageStatus {
+        let now = self.node_context.env.clock.monotonic();
+        let since = |then: Duration| {
+            u64::try_from(now.saturating_sub(then).as_millis()).unwrap_or(u64::MAX)
+        };
+        let interval_ms = self.node_context.config().log.scrub_interval_ms.unsigned_abs();
+
+        let mut truncations = self.truncations();
+        let omitted_truncations = truncations.len().saturating_sub(TRUNCATIONS_MAX);
+        truncations.truncate(TRUNCATIONS_MAX);
+        StorageStatus {
+            uptime_ms: since(self.node_context.opened_at),
+            scrub_age_ms: self.runs.completed_at(&StorageTask::Scrub).map(since),
+            scrub_interval_ms: scrubber::rate(&self.node_context).map(|_| interval_ms),
+            truncations,
+            omitted_truncations,
+            producers: self.producer_ids.busiest(now),
+        }
+    }
+
+    /// Lists the copies of truncated records, newest first. The files are the only record of a
+    /// truncation, so it is reported across restarts and until an operator removes them.
+    fn truncations(&self) -> Vec<Truncation> {
+        let disk = self.node_context.env.disk.as_ref();
+        let mut copies = Vec::new();
+        for partition in self.partitions.partitions() {
+            let name = partition.topic_partition().to_string();
+            let Some(log_dir) = partition.log_dir() else { continue };
+            // DescribeLogDirs reports a directory that cannot be read.
+            let listed = TruncatedRecords::list(disk, &log_dir.join(&name)).unwrap_or_default();
+            copies.extend(listed.into_iter().map(|copy| (copy, name.clone())));
+        }
+
+        copies.sort();
+        let describe = |(copy, partition): (TruncatedRecords, String)| Truncation {
+            partition,
+            from: copy.from.get(),
+            to: copy.to.get(),
+            path: copy.path.display().to_string(),
+            is_complete: copy.is_complete,
+        };
+        copies.into_iter().rev().map(describe).collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! Tests of the storage status that health reads, and of compaction on demand on a follower.
+
+use super::repair::{compacting, tombstones, write};
+use super::{Cluster, ErrorCode, wire};
+use keld_diagnostics::{StorageQuery, StorageResponse, StorageStatus, StorageTask};
+use keld_metadata::ConfigResourceType;
+use std::path::Path;
+use wire::describe_configs_request::DescribeConfigsResource;
+
+fn query(cluster: &Cluster, broker: i32, query: &StorageQuery) -> StorageResponse {
+    let resources = vec![DescribeConfigsResource {
+        resource_type: ConfigResourceType::Broker.id(),
+        resource_name: broker.to_string().into(),
+        configuration_keys: Some(vec![query.to_string().into()]),
+        ..Default::default()
+    }];
+    let request = wire::DescribeConfigsRequest { resources, ..Default::default() };
+    let response = cluster.ask(broker, request, 4);
+    let line = response.results[0].configs[0].value.as_ref().unwrap().to_string();
+    StorageResponse::parse(&[line]).unwrap()
+}
+
+fn status(cluster: &Cluster, broker: i32) -> StorageStatus {
+    match query(cluster, broker, &StorageQuery::Status) {
+        StorageResponse::Status(status) => status,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn committed_records_that_an_unclean_election_drops_are_kept_and_reported() {
+    let mut cluster = Cluster::with_controller(
+        2,
+        |_| Vec::new(),
+        |_| vec![("unclean.leader.election.enable", "true".to_owned())],
+    );
+    cluster.create(1, &[&[1, 2]]);
+    write(&cluster, "shared", Some("value"));
+    let behind = cluster.stop(2);
+    cluster.wait("it has left the ISR", |cluster| cluster.known(1, 0).isr.len() == 1);
+    write(&cluster, "dropped", Some("value"));
+    let ahead = cluster.stop(1);
+
+    cluster.start(2, behind);
+    cluster.wait("the shorter log leads", |cluster| {
+        cluster.partition(&cluster.controller.1, 0).is_some_and(|it| it.leader.get() == 2)
+    });
+    cluster.start(1, ahead);
+    cluster.wait("both are in sync", |cluster| {
+        cluster.partition(&cluster.controller.1, 0).is_some_and(|it| it.isr.len() == 2)
+    });
+
+    let truncations = status(&cluster, 1).truncations;
+    let [kept] = &truncations[..] else { panic!("{truncations:?}") };
+    assert_eq!(
+        (kept.partition.as_str(), kept.from, kept.to, kept.is_complete),
+        ("t-0", 1, 2, true)
+    );
+    let bytes = cluster.disk(1).content(Path::new(&kept.path)).unwrap();
+    assert!(bytes.windows(7).any(|window| window == b"dropped"));
+    assert!(status(&cluster, 2).truncations.is_empty());
+
+    keld_env::Disk::remove_file(cluster.disk(1), Path::new(&kept.path)).unwrap();
+    assert!(status(&cluster, 1).truncations.is_empty());
+}
+
+#[test]
+fn a_leader_and_a_follower_compact_on_demand() {
+    let cluster = Cluster::with(2, |id| {
+        compacting(id).into_iter().filter(|(name, _)| *name == "log.cleanup.policy").collect()
+    });
+    cluster.create(1, &[&[1, 2]]);
+    write(&cluster, "deleted", Some("old"));
+    write(&cluster, "deleted", None);
+
+    let task = StorageTask::Compact("t".to_owned());
+    for broker in [2, 1] {
+        query(&cluster, broker, &StorageQuery::Start(task.clone()));
+        cluster.run_for(3_000);
+        let response = query(&cluster, broker, &StorageQuery::Progress(task.clone()));
+        let StorageResponse::Progress(progress) = response else { panic!("{response:?}") };
+        assert!(!progress.is_running && progress.problems.is_empty(), "{progress:?}");
+        assert_eq!(tombstones(&cluster, broker), [true], "broker {broker}");
+    }
+}
+
+#[test]
+fn producer_ids_beyond_the_limit_wait_and_the_client_is_named() {
+    let cluster = Cluster::with(1, |_| vec![("keld.producer.ids.per.minute", "2".to_owned())]);
+    let ask = || {
+        let request = wire::InitProducerIdRequest { transactional_id: None, ..Default::default() };
+        cluster.ask(1, request, 4).error_code
+    };
+    let codes = [ask(), ask(), ask()];
+    assert_eq!(codes, [ErrorCode::NONE, ErrorCode::NONE, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS]);
+
+    let producers = status(&cluster, 1).producers;
+    let [client] = &producers[..] else { panic!("{producers:?}") };
+    assert_eq!((client.user.as_str(), client.issued, client.refused), ("ANONYMOUS", 2, 1));
+    assert!(cluster.node(1).metrics_text().contains("keld_producer_ids_refused_total 1\n"));
+
+    cluster.run_for(60_000);
+    assert_eq!(ask(), ErrorCode::NONE);
+}

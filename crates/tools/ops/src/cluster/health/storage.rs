@@ -1,0 +1,208 @@
+//! The health checks of the brokers' stored data: the age of the scrub, truncated committed records
+//! and the use of producer IDs.
+
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use keld_client::Admin;
+use keld_diagnostics::{ProducerIdClient, StorageQuery, StorageResponse, StorageStatus};
+use keld_types::BrokerId;
+use serde::Serialize;
+
+use super::check_timeout::in_time;
+use super::finding::{Area, Finding, Level, is_unauthorized};
+use crate::cluster::state_snapshot::ClusterSnapshot;
+use crate::text_formatting::{grouped_plural, plural};
+
+/// The time beyond two intervals after which a scrub is overdue. It covers the delay before a
+/// broker's first scrub.
+const SCRUB_GRACE_MS: u64 = 3_600_000;
+
+/// The producer IDs per hour at which a client is reported. At one per second, each partition that
+/// they write to holds 86,400 producer states by default.
+const PRODUCER_IDS_MAX: u64 = 3_600;
+
+/// The age of one broker's last scrub.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ScrubAge {
+    /// The broker ID.
+    pub broker: i32,
+    /// The time since the last complete scrub. `None` if it is unknown, or if none has ended since
+    /// the broker started.
+    pub age_ms: Option<u64>,
+}
+
+/// Queries every responsive broker. Other checks report the rest.
+pub(super) async fn check(
+    admin: &Admin,
+    snapshot: &ClusterSnapshot,
+) -> (Vec<Finding>, Vec<ScrubAge>) {
+    let brokers = snapshot.responsive_brokers();
+    let name = StorageQuery::Status.to_string();
+    let requests = join_all(brokers.iter().map(|id| admin.describe_lines(*id, &name)));
+    let responses = match in_time(admin, Area::Integrity, requests.boxed()).await {
+        Ok(responses) => responses,
+        Err(note) => return (vec![note], Vec::new()),
+    };
+
+    let mut findings = Vec::new();
+    let mut scrubs = Vec::new();
+    for (id, response) in brokers.iter().zip(responses) {
+        let mut age_ms = None;
+        match response.map(|lines| StorageResponse::parse(&lines)) {
+            Ok(Some(StorageResponse::Status(status))) => {
+                age_ms = status.scrub_age_ms;
+                findings.extend(diagnose(*id, &status));
+            }
+            Ok(Some(StorageResponse::Refused(reason))) => {
+                findings.push(unchecked(format!("broker {id}: {reason}"), "run the check again"));
+            }
+            Ok(_) => findings.push(unchecked(
+                format!("broker {id} runs Apache Kafka or an earlier Keld version"),
+                "upgrade it to have its segments verified and reported here",
+            )),
+            Err(error) if is_unauthorized(&error) => findings.push(unchecked(
+                "this user lacks the DESCRIBE_CONFIGS permission on the cluster".to_owned(),
+                "have a super user run `keld acl add NAME describe-configs --cluster`",
+            )),
+            Err(error) => {
+                findings.push(unchecked(format!("broker {id}: {error}"), "run the check again"));
+            }
+        }
+        scrubs.push(ScrubAge { broker: id.get(), age_ms });
+    }
+    findings.dedup();
+    (findings, scrubs)
+}
+
+/// Formats an age in its largest whole unit.
+pub fn human_age(age_ms: u64) -> String {
+    match Duration::from_millis(age_ms).as_secs() {
+        seconds @ 0..120 => plural(seconds, "second"),
+        seconds @ 120..7_200 => plural(seconds / 60, "minute"),
+        seconds @ 7_200..172_800 => plural(seconds / 3_600, "hour"),
+        seconds => plural(seconds / 86_400, "day"),
+    }
+}
+
+fn unchecked(reason: String, remedy: &str) -> Finding {
+    let what = format!("cannot check {}: {reason}", Area::Integrity.subject());
+    Finding::new(Level::Note, what, remedy).in_area(Area::Integrity)
+}
+
+fn diagnose(id: BrokerId, status: &StorageStatus) -> Vec<Finding> {
+    let of_data = scrub(id, status).into_iter().chain(truncations(id, status));
+    let of_data = of_data.map(|finding| finding.in_area(Area::Integrity));
+    of_data.chain(status.producers.iter().filter_map(|it| producer_ids(id, it))).collect()
+}
+
+fn scrub(id: BrokerId, status: &StorageStatus) -> Option<Finding> {
+    let Some(interval_ms) = status.scrub_interval_ms else {
+        let what = format!("broker {id} does not look for corrupt records: its scrub is disabled");
+        return Some(Finding::new(Level::Note, what, "set keld.scrub.bytes.per.second above 0"));
+    };
+
+    let age_ms = status.scrub_age_ms.unwrap_or(status.uptime_ms);
+    let is_overdue = age_ms > interval_ms.saturating_mul(2).saturating_add(SCRUB_GRACE_MS);
+    is_overdue.then(|| {
+        let what = format!("broker {id} has not completed a scrub for {}", human_age(age_ms));
+        let remedy = format!(
+            "raise keld.scrub.bytes.per.second, and follow the scrub with `keld cluster scrub {id}`"
+        );
+        Finding::new(Level::Warning, what, remedy)
+    })
+}
+
+fn truncations(id: BrokerId, status: &StorageStatus) -> Option<Finding> {
+    let count = status.truncations.len() + status.omitted_truncations;
+    let files = status.truncations.iter().map(|it| {
+        let kept = if it.is_complete { "kept" } else { "only partly kept" };
+        format!("{} (offsets {} to {}, {kept} in {})", it.partition, it.from, it.to - 1, it.path)
+    });
+    (count > 0).then(|| {
+        let what = format!(
+            "broker {id} truncated committed records {}, because the leader did not have them",
+            plural(count, "time")
+        );
+        let remedy = "recover the records from these files if they are needed, then delete the files; see \"Committed records were truncated\" in the troubleshooting guide";
+        Finding::new(Level::Warning, what, remedy).about(files.collect())
+    })
+}
+
+fn producer_ids(id: BrokerId, client: &ProducerIdClient) -> Option<Finding> {
+    let ProducerIdClient { user, host, client, issued, refused } = client;
+    if *issued < PRODUCER_IDS_MAX && *refused == 0 {
+        return None;
+    }
+
+    let mut what = format!(
+        "user {user:?} on {host} (client {client:?}) got {} from broker {id} in the last hour",
+        grouped_plural(*issued, "producer ID")
+    );
+    let mut remedy = "make the application reuse its producer: each ID takes memory until producer.id.expiration.ms; ".to_owned();
+    if *refused == 0 {
+        remedy.push_str("keld.producer.ids.per.minute sets a limit");
+    } else {
+        what.push_str(&format!(", and was refused {}", grouped_plural(*refused, "time")));
+        remedy.push_str("or raise keld.producer.ids.per.minute");
+    }
+    Some(Finding::new(Level::Warning, what, remedy).in_area(Area::Producers))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    fn findings(status: &StorageStatus) -> Vec<String> {
+        let findings = diagnose(BrokerId::new(1), status).into_iter();
+        findings.map(|it| format!("{}: {}", it.level.name(), it.what)).collect()
+    }
+
+    #[test]
+    fn a_missing_scrub_is_a_warning_only_on_a_broker_that_had_time_for_one() {
+        let status = |days: u64, scrub_age_ms| StorageStatus {
+            uptime_ms: days * DAY_MS,
+            scrub_age_ms,
+            scrub_interval_ms: Some(7 * DAY_MS),
+            ..StorageStatus::default()
+        };
+        assert!(findings(&status(1, None)).is_empty());
+        assert!(findings(&status(90, Some(8 * DAY_MS))).is_empty());
+
+        let overdue = ["warning: broker 1 has not completed a scrub for 15 days"];
+        assert_eq!(findings(&status(15, None)), overdue);
+        assert_eq!(findings(&status(90, Some(15 * DAY_MS))), overdue);
+        assert!(findings(&StorageStatus::default())[0].ends_with("its scrub is disabled"));
+    }
+
+    #[test]
+    fn truncations_and_clients_with_many_producer_ids_are_named() {
+        let client = |issued| ProducerIdClient {
+            user: "anna".to_owned(),
+            host: "::1".to_owned(),
+            client: "shop".to_owned(),
+            issued,
+            refused: 0,
+        };
+        let status = StorageStatus {
+            scrub_interval_ms: Some(DAY_MS),
+            truncations: vec![keld_diagnostics::Truncation {
+                partition: "t-0".to_owned(),
+                from: 2,
+                to: 4,
+                path: "/copy".to_owned(),
+                is_complete: true,
+            }],
+            producers: vec![client(PRODUCER_IDS_MAX), client(PRODUCER_IDS_MAX - 1)],
+            ..StorageStatus::default()
+        };
+        let found = diagnose(BrokerId::new(1), &status);
+        let [truncated, producer] = &found[..] else { panic!("{found:?}") };
+        assert_eq!(truncated.partitions, ["t-0 (offsets 2 to 3, kept in /copy)"]);
+        assert!(producer.what.starts_with(r#"user "anna" on ::1 (client "shop")"#), "{producer:?}");
+        assert!(found.iter().all(|it| it.is_problem() && !it.area.decides_health()));
+    }
+}

@@ -1,0 +1,160 @@
+//! Starts a scrub or a compaction on the brokers, and follows it to its end. The brokers continue
+//! if the command is interrupted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use keld_client::Admin;
+use keld_diagnostics::{StorageQuery, StorageResponse, StorageTask, TaskProgress};
+use keld_types::{BrokerId, ErrorCode, TopicName};
+use serde::Serialize;
+
+use crate::command_error::{Failure, Outcome};
+use crate::diagnostics;
+use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::text_formatting::plural;
+
+/// The interval between progress queries.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The results of a task on all of its brokers.
+#[derive(Debug)]
+pub struct TaskReport<T> {
+    /// One result per broker that ran the task.
+    pub brokers: Vec<T>,
+    /// An error that lists the problems, if any broker had one or did not run the task.
+    pub outcome: Outcome,
+}
+
+/// The result of a scrub on one broker.
+#[derive(Clone, Debug, Serialize)]
+pub struct ScrubResult {
+    broker: i32,
+    replicas: u64,
+    verified_bytes: u64,
+    corrupt_ranges: u64,
+    rebuilt_indexes: u64,
+    problems: Vec<String>,
+}
+
+/// The result of a compaction on one broker.
+#[derive(Clone, Debug, Serialize)]
+pub struct CompactionResult {
+    broker: i32,
+    replicas: u64,
+    bytes_before: u64,
+    removed_bytes: u64,
+    problems: Vec<String>,
+}
+
+/// Scrubs the brokers in `wanted`, or all if it is empty.
+pub async fn scrub(
+    admin: &Admin,
+    wanted: &[i32],
+    monitor: &mut dyn Monitor,
+) -> Result<TaskReport<ScrubResult>, Failure> {
+    let cluster = admin.describe_cluster(true).await?;
+    let registered: Vec<i32> = cluster.brokers.iter().map(|broker| broker.broker_id).collect();
+    if let Some(unknown) = wanted.iter().find(|id| !registered.contains(id)) {
+        return Err(Failure::failed(format!("there is no broker {unknown}"))
+            .with_hint("`keld cluster info` lists the brokers"));
+    }
+
+    let brokers = if wanted.is_empty() { &registered[..] } else { wanted };
+    let brokers = brokers.iter().copied().map(BrokerId::new).collect();
+    let result = |broker: BrokerId, progress: TaskProgress| ScrubResult {
+        broker: broker.get(),
+        replicas: progress.replicas,
+        verified_bytes: progress.done_bytes,
+        corrupt_ranges: progress.corrupt_ranges,
+        rebuilt_indexes: progress.rebuilt_indexes,
+        problems: progress.problems,
+    };
+    run(admin, StorageTask::Scrub, brokers, monitor, result).await
+}
+
+/// Compacts every replica of `topic` up to its current end.
+pub async fn compact(
+    admin: &Admin,
+    topic: &TopicName,
+    monitor: &mut dyn Monitor,
+) -> Result<TaskReport<CompactionResult>, Failure> {
+    let mut brokers = BTreeSet::new();
+    for (name, described) in admin.describe_topics(std::slice::from_ref(topic)).await? {
+        let described = described.map_err(|error| Failure::of_topic(&name, &error))?;
+        brokers.extend(described.partitions.into_iter().flat_map(|it| it.replicas));
+    }
+
+    let result = |broker: BrokerId, progress: TaskProgress| CompactionResult {
+        broker: broker.get(),
+        replicas: progress.replicas,
+        bytes_before: progress.done_bytes,
+        removed_bytes: progress.removed_bytes,
+        problems: progress.problems,
+    };
+    run(admin, StorageTask::Compact(topic.to_string()), brokers, monitor, result).await
+}
+
+async fn run<T>(
+    admin: &Admin,
+    task: StorageTask,
+    mut running: BTreeSet<BrokerId>,
+    monitor: &mut dyn Monitor,
+    result: fn(BrokerId, TaskProgress) -> T,
+) -> Result<TaskReport<T>, Failure> {
+    let clock = &admin.client().env().clock;
+    let label = if task == StorageTask::Scrub { "scrubbing" } else { "compacting" };
+    let mut latest = BTreeMap::new();
+    let mut problems = Vec::new();
+    let mut query = StorageQuery::Start(task.clone());
+
+    admin.client().refresh_topics([], false).await?;
+    let live: BTreeSet<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
+    problems.extend(running.difference(&live).map(|id| (*id, "it is not running".to_owned())));
+    running.retain(|id| live.contains(id));
+
+    monitor.start_phase();
+    loop {
+        let name = query.to_string();
+        let asked = std::mem::take(&mut running);
+        let responses = join_all(asked.iter().map(|id| admin.describe_lines(*id, &name))).await;
+        for (id, response) in asked.into_iter().zip(responses) {
+            let problem = match response.map(|lines| StorageResponse::parse(&lines)) {
+                Ok(Some(StorageResponse::Progress(progress))) => {
+                    running.extend(progress.is_running.then_some(id));
+                    latest.insert(id, progress);
+                    continue;
+                }
+                Ok(Some(StorageResponse::Refused(reason))) => reason,
+                Ok(_) => "it runs Apache Kafka or a Keld version without this command".to_owned(),
+                Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+                    return Err(diagnostics::unauthorized());
+                }
+                Err(error) => error.to_string(),
+            };
+            latest.remove(&id);
+            problems.push((id, problem));
+        }
+        if running.is_empty() {
+            break;
+        }
+
+        let done = latest.values().map(|progress| progress.done_bytes).sum::<u64>();
+        let total = latest.values().map(|progress| progress.total_bytes).sum::<u64>().max(done);
+        monitor.progress(PhaseProgress { label, done, total, bytes: Some(done) });
+        query = StorageQuery::Progress(task.clone());
+        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+    }
+
+    for (id, progress) in &latest {
+        problems.extend(progress.problems.iter().map(|problem| (*id, problem.clone())));
+        if progress.omitted_problems > 0 {
+            problems.push((*id, plural(progress.omitted_problems, "more problem")));
+        }
+    }
+    let lines: Vec<String> = problems.iter().map(|(id, it)| format!("broker {id}: {it}")).collect();
+    let outcome = if lines.is_empty() { Ok(()) } else { Err(Failure::failed(lines.join("\n"))) };
+    let brokers = latest.into_iter().map(|(id, progress)| result(id, progress)).collect();
+    Ok(TaskReport { brokers, outcome })
+}
