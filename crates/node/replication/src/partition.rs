@@ -339,6 +339,23 @@ impl Partition {
         self.locked().offline_reason = Some(reason);
     }
 
+    /// Gives a replica that was created without a log its log. Like a new replica, it then has no
+    /// leader until the partition's metadata is applied.
+    pub fn set_online(&self, mut log: PartitionLog) {
+        let mut state = self.state();
+        log.set_config(state.settings.log_config());
+        state.committer = Some(self.committers.of(log.log_dir()));
+        state.log = Some(log);
+        state.offline_reason = None;
+        state.role = Role::Follower {
+            leader: BrokerId::NONE,
+            epoch: LeaderEpoch::NONE,
+            partition_epoch: PartitionEpoch::new(-1),
+        };
+        state.pending_epoch = None;
+        state.followers.clear();
+    }
+
     /// Finds segment files that were removed or truncated externally, so that
     /// [`trouble`](Self::trouble) reports them before any read fails. Blocks.
     pub fn check_files(&self) -> Result<(), LogError> {

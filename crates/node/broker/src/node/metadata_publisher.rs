@@ -4,6 +4,8 @@
 //! The quorum publishes deltas one at a time. Disk work runs off the worker threads. When
 //! [`Publisher::publish`] returns, the partitions match the image and requests see it.
 
+mod reopen;
+
 use super::undelete;
 use crate::common::node_context::{NodeContext, NodeContextWriter};
 use crate::coordinators::coordinator_runtime::Groups;
@@ -125,7 +127,8 @@ impl Publisher {
     /// Applies committed metadata updates to the node in order. After each, releases the controller
     /// replies that waited for it to be applied.
     pub(crate) async fn run(self: Arc<Self>, mut publications: Publications) {
-        while let Some(next) = publications.recv().await {
+        let mut reopen_at = None;
+        while let Some(next) = self.next_publication(&mut publications, &mut reopen_at).await {
             for delta in &next.deltas {
                 self.publish(delta).await;
             }

@@ -394,3 +394,16 @@ fn fail_once(disk: &SimDisk, operation: DiskOperation, kind: ErrorKind) {
         effect: FaultEffect::Error(kind),
     });
 }
+
+#[test]
+fn a_journal_that_is_kept_for_an_inaccessible_partition_is_not_reported_as_erased() {
+    let disk = Node::journaled().disk.crashed(Crash::PowerLossAll);
+    crate::missing_files::forbid(&disk, DiskOperation::Open, SEGMENT);
+    let directory = open_directory(&disk);
+    let error = directory.erase_journal().unwrap_err();
+    assert!(error.to_string().contains(SEGMENT), "{error}");
+
+    drop(directory);
+    disk.heal();
+    assert_eq!(values(&disk), "s0 s1 j2 j3 j4");
+}

@@ -95,7 +95,7 @@ fn consume(log: &mut PartitionLog) -> Vec<(i64, Vec<u8>)> {
     }
 }
 
-fn forbid(disk: &SimDisk, operation: DiskOperation, path: &str) {
+pub(crate) fn forbid(disk: &SimDisk, operation: DiskOperation, path: &str) {
     disk.inject(DiskFault {
         operation: Some(operation),
         path_contains: path.to_owned(),

@@ -8,6 +8,7 @@ mod deleted_topics;
 pub(crate) mod directory_selection;
 mod opening;
 mod undelete_state;
+mod unopened;
 
 pub use opening::LogsError;
 
@@ -63,6 +64,9 @@ struct State {
     counts: Vec<usize>,
     /// Replicas whose log directory is missing.
     away: BTreeSet<(TopicId, PartitionIndex)>,
+    /// Replicas whose log did not open because of one of its files, each with the index of its log
+    /// directory.
+    unopened: BTreeMap<(TopicId, PartitionIndex), (usize, TopicPartition)>,
     /// Whether startup has got far enough that partition logs may have been opened.
     is_settled: bool,
     /// Whether this broker's previous registered process shut down cleanly, which means that the

@@ -35,7 +35,7 @@ pub(crate) async fn run(assignments: Arc<Assignments>) {
     while node_context.sleep_unless_stopped(TICK).await {
         for partition in assignments.partitions.partitions() {
             while !node_context.is_stopping() && repair_some(node_context, &partition).await {}
-            if must_step_aside(node_context, &partition) {
+            if must_step_aside(&assignments, &partition) {
                 let name = partition.topic_partition();
                 tracing::warn!(partition = %name, "the damaged replica leaves the ISR");
                 assignments.try_assign(&[(partition.id(), DirectoryId::LOST)]).await;
@@ -44,12 +44,13 @@ pub(crate) async fn run(assignments: Arc<Assignments>) {
     }
 }
 
-/// Whether the replica is damaged and could be elected, although another one is in sync. Older
-/// controllers would let the last two replicas step aside at once.
-fn must_step_aside(node_context: &NodeContext, partition: &Partition) -> bool {
-    if !partition.is_damaged() {
+/// Whether the replica is damaged or did not open, and could be elected although another one is in
+/// sync. Older controllers would let the last two replicas step aside at once.
+fn must_step_aside(assignments: &Assignments, partition: &Partition) -> bool {
+    if !partition.is_damaged() && !assignments.logs.is_unopened(partition.id()) {
         return false;
     }
+    let node_context = &assignments.node_context;
     let local = node_context.config().node_id;
     let image = node_context.image();
     if !controllers_support_reports(&image) {

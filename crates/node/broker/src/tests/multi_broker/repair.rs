@@ -219,3 +219,37 @@ fn an_idle_partition_is_compacted_after_the_maximum_lag() {
         assert_eq!(tombstones(&cluster, broker), [false], "broker {broker}");
     }
 }
+
+/// Creates the topic while broker 1 has an invalid file in the partition's directory, and returns
+/// the file's path.
+pub(super) fn create_with_an_invalid_file(cluster: &Cluster, replicas: &[i32]) -> &'static Path {
+    use keld_env::Disk as _;
+    let path = Path::new("/data/t-0/partition.metadata");
+    cluster.disk(1).create_dir_all(Path::new("/data/t-0")).unwrap();
+    cluster.disk(1).replace_file(path, b"nonsense").unwrap();
+    cluster.create(1, &[replicas]);
+    assert_eq!(cluster.node(1).troubled_partitions().len(), 1);
+    path
+}
+
+#[test]
+fn a_replica_that_does_not_open_steps_aside_and_returns_once_it_is_fixed() {
+    let cluster = Cluster::new(2);
+    let invalid = create_with_an_invalid_file(&cluster, &[1, 2]);
+    cluster.wait("the other replica leads", |cluster| cluster.known(2, 0).leader.get() == 2);
+    write(&cluster, "key", Some("value"));
+    cluster.run_for(25_000);
+    assert_eq!(cluster.known(2, 0).isr.len(), 1);
+
+    keld_env::Disk::remove_file(cluster.disk(1), invalid).unwrap();
+    wait_until_intact(&cluster, &content(cluster.disk(2)));
+}
+
+#[test]
+fn the_only_replica_leads_once_it_opens() {
+    let cluster = Cluster::new(1);
+    let invalid = create_with_an_invalid_file(&cluster, &[1]);
+    keld_env::Disk::remove_file(cluster.disk(1), invalid).unwrap();
+    cluster.run_for(11_000);
+    write(&cluster, "key", Some("value"));
+}

@@ -1,23 +1,28 @@
 //! Tests of the storage status that health reads, and of compaction on demand on a follower.
 
-use super::repair::{compacting, tombstones, write};
+use super::repair::{compacting, create_with_an_invalid_file, tombstones, write};
 use super::{Cluster, ErrorCode, wire};
-use keld_diagnostics::{StorageQuery, StorageResponse, StorageStatus, StorageTask};
+use keld_diagnostics::{
+    DELETED_TOPICS_QUERY, DeletedTopics, StorageQuery, StorageResponse, StorageStatus, StorageTask,
+};
 use keld_metadata::ConfigResourceType;
 use std::path::Path;
 use wire::describe_configs_request::DescribeConfigsResource;
 
-fn query(cluster: &Cluster, broker: i32, query: &StorageQuery) -> StorageResponse {
+fn lines(cluster: &Cluster, broker: i32, name: String) -> Vec<String> {
     let resources = vec![DescribeConfigsResource {
         resource_type: ConfigResourceType::Broker.id(),
         resource_name: broker.to_string().into(),
-        configuration_keys: Some(vec![query.to_string().into()]),
+        configuration_keys: Some(vec![name.into()]),
         ..Default::default()
     }];
     let request = wire::DescribeConfigsRequest { resources, ..Default::default() };
     let response = cluster.ask(broker, request, 4);
-    let line = response.results[0].configs[0].value.as_ref().unwrap().to_string();
-    StorageResponse::parse(&[line]).unwrap()
+    response.results[0].configs.iter().map(|it| it.value.as_ref().unwrap().to_string()).collect()
+}
+
+fn query(cluster: &Cluster, broker: i32, query: &StorageQuery) -> StorageResponse {
+    StorageResponse::parse(&lines(cluster, broker, query.to_string())).unwrap()
 }
 
 fn status(cluster: &Cluster, broker: i32) -> StorageStatus {
@@ -101,4 +106,18 @@ fn producer_ids_beyond_the_limit_wait_and_the_client_is_named() {
 
     cluster.run_for(60_000);
     assert_eq!(ask(), ErrorCode::NONE);
+}
+
+#[test]
+fn the_directory_of_an_unopened_replica_counts_as_not_erased() {
+    let cluster = Cluster::new(1);
+    let invalid = create_with_an_invalid_file(&cluster, &[1]);
+    let id = cluster.node(1).image().topic(&keld_types::TopicName::new("t")).unwrap().id;
+    let removing = || {
+        let lines = lines(&cluster, 1, format!("{DELETED_TOPICS_QUERY}.{id}"));
+        DeletedTopics::parse(&lines).unwrap().broker.removing
+    };
+    let before = removing();
+    keld_env::Disk::remove_dir_all(cluster.disk(1), invalid.parent().unwrap()).unwrap();
+    assert_eq!(removing(), before - 1);
 }

@@ -388,13 +388,14 @@ impl LogDirectories {
         let last_purge = self.last_purge();
         let is_erased = !last_purge.has_failed && last_purge.ids.iter().any(|it| it == only);
         drop(last_purge);
+        let unopened = self.unopened_directories(id);
 
         let state = self.state();
         let pending = state
             .pending_deletion
             .iter()
             .filter(|(_, _, it)| it.kind == DirectoryKind::Delete && topic_of(it) == Some(id));
-        broker.removing = pending.count() + usize::from(!is_erased);
+        broker.removing = pending.count() + unopened + usize::from(!is_erased);
         DeletedTopics {
             broker,
             topics: kept.get(&id).map(|it| it.record.clone()).into_iter().collect(),

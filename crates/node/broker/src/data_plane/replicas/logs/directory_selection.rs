@@ -136,6 +136,7 @@ impl LogDirectories {
         let found = {
             let mut state = self.state();
             state.away.remove(&key);
+            state.unopened.remove(&key);
             state.found.remove(&wanted.partition).unwrap_or_default()
         };
         for (other, topic_id) in found {
@@ -143,12 +144,10 @@ impl LogDirectories {
                 self.set_stray(other, &wanted.partition, topic_id);
             }
         }
-        let log = self.directory_at(index)?.open_log(OpenLog {
-            partition: wanted.partition.clone(),
-            kind: DirectoryKind::Current,
-            topic_id: Some(wanted.topic_id),
-            config: wanted.config.clone(),
-            now_ms: self.env.clock.wall_ms(),
+        let log = self.open_in(index, wanted).inspect_err(|error| {
+            if matches!(error, LogError::Unusable { .. } | LogError::InvalidFile { .. }) {
+                self.state().unopened.insert(key, (index, wanted.partition.clone()));
+            }
         })?;
         if matches!(place, Placement::Create(_)) {
             let mut state = self.state();
@@ -158,6 +157,21 @@ impl LogDirectories {
             }
         }
         Ok(log)
+    }
+
+    /// Opens or creates a log in the directory at `index` in [`Self::dirs`]. Blocks.
+    pub(super) fn open_in(
+        &self,
+        index: usize,
+        wanted: &OpenRequest,
+    ) -> Result<PartitionLog, LogError> {
+        self.directory_at(index)?.open_log(OpenLog {
+            partition: wanted.partition.clone(),
+            kind: DirectoryKind::Current,
+            topic_id: Some(wanted.topic_id),
+            config: wanted.config.clone(),
+            now_ms: self.env.clock.wall_ms(),
+        })
     }
 
     /// Compares the previous process's broker epoch from the metadata with the clean-shutdown
