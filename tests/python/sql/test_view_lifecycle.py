@@ -177,3 +177,37 @@ class ViewLifecycle(unittest.TestCase):
         self.assertIn("key broken in topic _keld_sql is invalid", warnings("show views"))
         self.assertIn("is invalid", error("select * from broken"))
         output("drop stream after_it")
+
+    def test_truncate_deletes_the_rows_of_every_partition(self):
+        def change(operation: str, lsn: int, partition: int, number: int | None = None) -> None:
+            row = None if number is None else {"id": number}
+            event = {"before": None, "after": row, "source": {"lsn": lsn}, "op": operation}
+            send("stocked", event, row and str(number), partition=partition, timestamp=now_ms)
+
+        # All events have one timestamp, so only their LSNs order the partitions.
+        now_ms = int(time.time() * 1000)
+        create("stocked", partitions=3)
+        create("picked")
+        for number in range(20):
+            change("c", number, number % 3, number)
+        flush()
+        output("create table picked (id int)")
+        output("create materialized view in_stock as select id from latest(stocked); wait for in_stock")
+        output("create stream found as select id from picked join latest(stocked) using (id)")
+
+        change("t", 100, 0)
+        change("c", 101, 0, 3)
+        change("c", 102, 1, 4)
+        flush()
+        output("wait for in_stock")
+        # This row is older than the TRUNCATE, but is read after it.
+        change("c", 99, 2, 50)
+        flush()
+        for number in [2, 3, 4, 50]:
+            send("picked", {"id": number})
+        flush()
+        output("wait for in_stock; wait for found")
+        for table in ["latest(stocked)", "in_stock", "found"]:
+            self.assertEqual(rows(f"select id from {table} order by 1"), [(3,), (4,)], table)
+        self.assertNotIn("incomplete", warnings("select * from in_stock, found"))
+        output("drop materialized view in_stock; drop stream found")

@@ -24,6 +24,7 @@ mod settings;
 mod size_limit;
 pub mod statement;
 pub mod table;
+pub mod truncation;
 pub mod types;
 pub mod windows;
 

@@ -19,7 +19,7 @@ use keld_sql_engine::{Planned, Result, Semantics, StatementContext, TopicTable};
 use keld_streams::{BatchOutput, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
-use crate::operators::latest::{Latest, Version};
+use crate::operators::latest::{Latest, Version, truncation_keys};
 use crate::operators::lookup::LookupMetrics;
 use crate::operators::source::{self, BlockingClient, TopicSource};
 use crate::operators::stateless::{Projection, Step};
@@ -48,6 +48,11 @@ pub(crate) fn version(view: &View) -> (&'static str, Semantics) {
     VERSIONS.into_iter().find(|(name, _)| Some(*name) == stored).unwrap_or(newest)
 }
 
+/// The topic that feeds a stateful operator.
+pub(crate) fn repartition_topic(application: &str, stage: &str) -> String {
+    format!("{application}-{stage}-repartition")
+}
+
 /// A compiled view.
 pub(crate) struct Compiled {
     pub(crate) topology: Topology,
@@ -67,6 +72,7 @@ struct Compiler<'t, 's> {
     topology: &'t Topology,
     state: &'s SessionState,
     client: BlockingClient,
+    application: String,
     is_materialized: bool,
     /// Whether a window's distinct values have their own state entries, as they do from `v3` on.
     splits_distinct_values: bool,
@@ -95,6 +101,7 @@ pub(crate) fn compile(
             context: Arc::clone(context),
             runtime: tokio::runtime::Handle::current(),
         },
+        application: view.application.clone(),
         is_materialized: view.is_materialized,
         splits_distinct_values: !matches!(version(view).1, Semantics::V1 | Semantics::V2),
         grace_ms: view.grace_ms,
@@ -259,13 +266,21 @@ impl<'t> Compiler<'t, '_> {
         let codec = RowCodec::numbered(&schema, "")?;
         let name = self.add_stage("latest", &codec.describe());
         let encoder = codec.clone();
+        let repartition_topic = repartition_topic(&self.application, &name);
         let versions = stream.flat_map_batches(BATCH_RECORDS, move |inputs| {
             let records = source::records(inputs);
+            if let Some(event) = source.truncation::<String>(&records).map_err(batch_error)? {
+                let partitions =
+                    source.client.partitions(&repartition_topic).map_err(batch_error)?;
+                let timestamp = event.timestamp;
+                let copy = |key| BatchOutput { input: 0, key, value: event.clone(), timestamp };
+                return Ok(truncation_keys(partitions).into_iter().map(copy).collect());
+            }
+
             let decoded = source.decode(&records, false).map_err(batch_error)?;
             let outputs = decoded.keys.into_iter().zip(&records).enumerate().map(
                 |(input, (key, (partition, record)))| {
-                    let value =
-                        Version { partition: *partition, timestamp: record.timestamp, row: None };
+                    let value = Version::of(&source.table, *partition, record);
                     BatchOutput { input, key, value, timestamp: record.timestamp }
                 },
             );

@@ -12,6 +12,7 @@ use super::range_reader::size;
 use super::{Scan, TrackedReader};
 use crate::decode::{RecordDecoder, envelope};
 use crate::table::NO_KEY;
+use crate::truncation::{is_truncation, lsn};
 use crate::{OffsetRange, Result};
 
 /// The memory of a map entry and its allocations, besides the record's data.
@@ -35,13 +36,23 @@ pub(super) async fn newest_records(
     let clock = &*scan.context.client().env().clock;
     let mut partitions: Vec<HashMap<String, Record>> = vec![HashMap::new(); ranges.len()];
     let mut pass = ranges.to_vec();
+    let order = |record: &Record| (record.timestamp, lsn(&scan.table, record));
+    // The last `TRUNCATE` of each partition.
+    let mut truncations = vec![None; ranges.len()];
     for _ in 0..PASSES_MAX {
         let slow_at = clock.monotonic() + SLOW_PASS;
-        for (range, newest) in pass.iter().zip(&mut partitions) {
+        for ((range, newest), truncation) in pass.iter().zip(&mut partitions).zip(&mut truncations)
+        {
             let mut reader = TrackedReader::new(scan, range);
             while let Some(records) = reader.next().await? {
                 let (mut added, mut freed) = (0, 0);
                 for record in records {
+                    if is_truncation(&scan.table, scan.context.schemas(), &record) {
+                        *truncation = (*truncation).max(Some(order(&record)));
+                        freed +=
+                            newest.drain().map(|(_, it)| size(&it) + ENTRY_BYTES).sum::<usize>();
+                        continue;
+                    }
                     let Some(key) = decoder.key(&record) else {
                         scan.context.bad_record(&range.partition, record.offset.get(), NO_KEY)?;
                         continue;
@@ -71,7 +82,12 @@ pub(super) async fn newest_records(
     }
     let mut newest: HashMap<String, (usize, Record)> = HashMap::new();
     for (index, records) in partitions.into_iter().enumerate() {
+        let others = truncations.iter().enumerate().filter(|(other, _)| *other != index);
+        let truncation = others.filter_map(|(_, it)| *it).max();
         for (key, record) in records {
+            if truncation.is_some_and(|it| order(&record) < it) {
+                continue;
+            }
             match newest.entry(key) {
                 Entry::Occupied(known) if known.get().1.timestamp > record.timestamp => {}
                 entry => drop(entry.insert_entry((index, record))),

@@ -1,16 +1,27 @@
 //! Turns the records of each key into changes of its latest row.
 
+use keld_client::partition_for_key;
+use keld_record::Record as TopicRecord;
 use keld_sql_engine::decode::fill_unchanged;
+use keld_sql_engine::table::TableSpec;
+use keld_sql_engine::truncation::lsn;
 use keld_streams::{Context, Json, ProcessError, Processor, Record};
 use serde::{Deserialize, Serialize};
 
 use crate::changes::Change;
 
-/// A record of one key.
+/// The state key of the last `TRUNCATE` of each partition, and the start of the record keys that
+/// carry one. `_key` shows a key with NUL in Base64, so no row has this key.
+const TRUNCATION_KEY: &str = "\0truncate";
+
+/// A record of one key, or a `TRUNCATE` event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Version<T> {
     pub(crate) partition: i32,
     pub(crate) timestamp: i64,
+    /// Orders change events that have the same timestamp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lsn: Option<u64>,
     /// `None` if the record deletes the key.
     pub(crate) row: Option<T>,
 }
@@ -37,6 +48,29 @@ impl<T> Default for Versions<T> {
     }
 }
 
+impl<T> Version<T> {
+    /// The version of `record`, without its row.
+    pub(crate) fn of(table: &TableSpec, partition: i32, record: &TopicRecord) -> Self {
+        Self { partition, timestamp: record.timestamp, lsn: lsn(table, record), row: None }
+    }
+
+    fn order(&self) -> (i64, Option<u64>) {
+        (self.timestamp, self.lsn)
+    }
+}
+
+/// One record key for each partition of a repartition topic, so that every task gets a `TRUNCATE`.
+pub(crate) fn truncation_keys(partitions: i32) -> Vec<String> {
+    let mut keys = std::collections::BTreeMap::new();
+    let mut number = 0_u64;
+    while keys.len() < usize::try_from(partitions).unwrap_or(0) {
+        let key = format!("{TRUNCATION_KEY}{number}");
+        keys.entry(partition_for_key(key.as_bytes(), partitions)).or_insert(key);
+        number += 1;
+    }
+    keys.into_values().collect()
+}
+
 impl<T> Versions<T> {
     pub(crate) fn current(&self) -> Option<&T> {
         self.0.iter().max_by_key(|version| (version.timestamp, version.partition))?.row.as_ref()
@@ -45,6 +79,81 @@ impl<T> Versions<T> {
     pub(crate) fn update(&mut self, version: Version<T>) {
         self.0.retain(|known| known.partition != version.partition);
         self.0.push(version);
+    }
+
+    /// Removes the records that came before `truncation`, which has just been read. Returns whether
+    /// there were any.
+    pub(crate) fn truncate(&mut self, truncation: &Version<T>) -> bool {
+        let count = self.0.len();
+        self.0
+            .retain(|it| it.partition != truncation.partition && it.order() >= truncation.order());
+        self.0.len() < count
+    }
+
+    /// Adds `truncation` to a list of `TRUNCATE` events.
+    pub(crate) fn add_truncation(&mut self, truncation: Version<T>) {
+        let is_newer = |it: &Version<T>| {
+            it.partition == truncation.partition && it.order() > truncation.order()
+        };
+        if !self.0.iter().any(is_newer) {
+            self.update(truncation);
+        }
+    }
+
+    /// Like [`update`](Self::update), but another partition's event in `truncations` may already
+    /// have deleted the record.
+    pub(crate) fn update_after(&mut self, truncations: &Self, version: Version<T>) {
+        let deletes =
+            |it: &Version<T>| it.partition != version.partition && it.order() > version.order();
+        if truncations.0.iter().any(deletes) {
+            self.0.retain(|known| known.partition != version.partition);
+        } else {
+            self.update(version);
+        }
+    }
+}
+
+impl Latest {
+    fn truncate(
+        mut truncations: Versions<String>,
+        truncation: &Version<String>,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        truncations.add_truncation(truncation.clone());
+        context.put(&TRUNCATION_KEY.to_owned(), &truncations)?;
+
+        for (key, mut versions) in context.all()? {
+            let before = versions.current().cloned();
+            if key == TRUNCATION_KEY || !versions.truncate(truncation) {
+                continue;
+            }
+            if versions.0.is_empty() {
+                context.remove(&key)?;
+            } else {
+                context.put(&key, &versions)?;
+            }
+            Self::emit(&key, [before, versions.current().cloned()], truncation.timestamp, context)?;
+        }
+        Ok(())
+    }
+
+    fn emit(
+        key: &str,
+        [before, after]: [Option<String>; 2],
+        timestamp: i64,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        if before == after {
+            return Ok(());
+        }
+        let id = bytes::Bytes::from(serde_json::to_vec(key).map_err(ProcessError::new)?);
+        for (weight, row) in [(-1, before), (1, after)] {
+            if let Some(row) = row {
+                let change = Change { weight, id: id.clone(), row: row.into() };
+                context.forward(Record { key: &(), value: &change, timestamp })?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -61,6 +170,14 @@ impl Processor for Latest {
         Record { key, value, timestamp }: Record<'_, String, Version<String>>,
         context: &mut Context<'_, Self>,
     ) -> Result<(), ProcessError> {
+        let truncations = match self.is_debezium {
+            true => context.get(&TRUNCATION_KEY.to_owned())?.unwrap_or_default(),
+            false => Versions::default(),
+        };
+        if self.is_debezium && key.starts_with(TRUNCATION_KEY) {
+            return Self::truncate(truncations, value, context);
+        }
+
         let mut versions = context.get(key)?.unwrap_or_default();
         let before = versions.current().cloned();
         let mut version = value.clone();
@@ -70,22 +187,12 @@ impl Processor for Latest {
         {
             *row = String::from_utf8_lossy(&filled).into_owned();
         }
-        versions.update(version);
+        versions.update_after(&truncations, version);
         let after = versions.current().cloned();
         match after {
             None if self.forgets_deletions => context.remove(key)?,
             _ => context.put(key, &versions)?,
         }
-        if before == after {
-            return Ok(());
-        }
-        let id = bytes::Bytes::from(serde_json::to_vec(key).map_err(ProcessError::new)?);
-        for (weight, row) in [(-1, before), (1, after)] {
-            if let Some(row) = row {
-                let change = Change { weight, id: id.clone(), row: row.into() };
-                context.forward(Record { key: &(), value: &change, timestamp })?;
-            }
-        }
-        Ok(())
+        Self::emit(key, [before, after], timestamp, context)
     }
 }

@@ -66,6 +66,7 @@ pub(crate) struct LookupTable {
 pub(crate) struct TableContents {
     next_offsets: BTreeMap<TopicPartition, i64>,
     versions: HashMap<String, Versions<Entry>>,
+    truncations: Versions<Entry>,
     /// The current rows by join key and record key.
     index: HashMap<Bytes, BTreeMap<String, Bytes>>,
 }
@@ -147,6 +148,16 @@ impl LookupTable {
 
     /// Applies records. One that cannot be decoded is logged and counted, and changes nothing.
     fn load(&self, contents: &mut TableContents, records: &[(i32, Record)]) -> Result<()> {
+        if let Some(truncation) = self.source.truncation(records)? {
+            for key in contents.versions.keys().cloned().collect::<Vec<_>>() {
+                self.update(contents, key, |versions, _| {
+                    versions.truncate(&truncation);
+                });
+            }
+            contents.truncations.add_truncation(truncation);
+            return Ok(());
+        }
+
         let entries = match (self.entries(records), records) {
             (Ok(entries), _) => entries,
             (Err(error), _) if error.kind == ErrorKind::Cluster => return Err(error),
@@ -161,27 +172,42 @@ impl LookupTable {
                 return self.load(contents, first).and_then(|()| self.load(contents, second));
             }
         };
+        for ((key, row), (partition, record)) in entries.into_iter().zip(records) {
+            let version = Version { row, ..Version::of(&self.source.table, *partition, record) };
+            self.update(contents, key, |versions, truncations| {
+                versions.update_after(truncations, version);
+            });
+        }
+        Ok(())
+    }
+
+    /// Changes the versions of one key, and keeps the index current. `change` also gets the table's
+    /// `TRUNCATE` events.
+    fn update(
+        &self,
+        contents: &mut TableContents,
+        key: String,
+        change: impl FnOnce(&mut Versions<Entry>, &Versions<Entry>),
+    ) {
         let size = |key: &str, (join_key, row): &Entry| {
             (2 * key.len() + join_key.len() + row.len() + ENTRY_BYTES) as u64
         };
-        for ((key, row), (partition, record)) in entries.into_iter().zip(records) {
-            let versions = contents.versions.entry(key.clone()).or_default();
-            if let Some(old) = versions.current()
-                && let Some(rows) = contents.index.get_mut(&old.0)
-            {
-                rows.remove(&key);
-                if rows.is_empty() {
-                    contents.index.remove(&old.0);
-                }
-                self.metrics.bytes.fetch_sub(size(&key, old), Ordering::Relaxed);
+        let versions = contents.versions.entry(key.clone()).or_default();
+        if let Some(old) = versions.current()
+            && let Some(rows) = contents.index.get_mut(&old.0)
+        {
+            rows.remove(&key);
+            if rows.is_empty() {
+                contents.index.remove(&old.0);
             }
-            versions.update(Version { partition: *partition, timestamp: record.timestamp, row });
-            if let Some(new) = versions.current() {
-                self.metrics.bytes.fetch_add(size(&key, new), Ordering::Relaxed);
-                contents.index.entry(new.0.clone()).or_default().insert(key, new.1.clone());
-            }
+            self.metrics.bytes.fetch_sub(size(&key, old), Ordering::Relaxed);
         }
-        Ok(())
+
+        change(versions, &contents.truncations);
+        if let Some(new) = versions.current() {
+            self.metrics.bytes.fetch_add(size(&key, new), Ordering::Relaxed);
+            contents.index.entry(new.0.clone()).or_default().insert(key, new.1.clone());
+        }
     }
 
     /// The key of each record, and its entry unless it is a deletion or can match nothing.

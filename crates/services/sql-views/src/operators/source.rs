@@ -8,10 +8,12 @@ use keld_client::Offset;
 use keld_record::Record;
 use keld_sql_engine::decode::RecordDecoder;
 use keld_sql_engine::table::{NO_KEY, RowSource, TableSpec};
+use keld_sql_engine::truncation::is_truncation;
 use keld_sql_engine::{ErrorKind, Result, StatementContext};
 use keld_streams::BatchInput;
 use tokio::runtime::Handle;
 
+use super::latest::Version;
 use crate::changes::{Changes, Origin, batch_of};
 
 /// A record of an input topic, as the topology passes it.
@@ -54,6 +56,13 @@ impl BlockingClient {
             response.recv().map_err(|_| ErrorKind::Cluster.error("the server is stopping"))?;
         result.map_err(|error| ErrorKind::Cluster.error(error.message))
     }
+
+    /// The number of partitions of a topic that must exist.
+    pub(crate) fn partitions(&self, topic: &str) -> Result<i32> {
+        let (context, topic) = (Arc::clone(&self.context), topic.to_owned());
+        let snapshot = self.wait(async move { context.offsets_now(&topic).await })?;
+        Ok(i32::try_from(snapshot.ranges.len()).unwrap_or(i32::MAX))
+    }
 }
 
 /// The partition and the record of each input.
@@ -71,13 +80,28 @@ pub(crate) fn records(inputs: &[TopicInput]) -> Vec<(i32, Record)> {
 }
 
 impl TopicSource {
-    pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
+    /// The `TRUNCATE` event, if `records` are only that. A larger batch with one cannot be decoded,
+    /// and so is halved until the event is alone.
+    pub(crate) fn truncation<T>(&self, records: &[(i32, Record)]) -> Result<Option<Version<T>>> {
+        let [(partition, record)] = records else { return Ok(None) };
+        self.load_schemas(records)?;
+        let is_one = is_truncation(&self.table, self.client.context.schemas(), record);
+        Ok(is_one.then(|| Version::of(&self.table, *partition, record)))
+    }
+
+    fn load_schemas(&self, records: &[(i32, Record)]) -> Result<()> {
         let schemas = self.client.context.schemas();
         let missing = schemas.missing_for(&self.table, records.iter().map(|(_, record)| record));
         if !missing.is_empty() {
             let schemas = Arc::clone(schemas);
             self.client.wait(async move { schemas.load(missing).await })?;
         }
+        Ok(())
+    }
+
+    pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
+        self.load_schemas(records)?;
+        let schemas = self.client.context.schemas();
         let mut decoder = RecordDecoder::new(&self.table, &self.projection, schemas)?;
         let (mut origins, mut keys) = (Vec::with_capacity(records.len()), Vec::new());
         for (input, (partition, record)) in records.iter().enumerate() {

@@ -14,7 +14,7 @@ use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
 use super::APPLICATION_PREFIX;
 use super::topic_configs::{self, is_topic_config};
-use crate::compile::{Compiled, compile};
+use crate::compile::{Compiled, compile, repartition_topic};
 
 /// Leaves room for the prefix and the suffixes of the internal topics.
 const NAME_BYTES_MAX: usize = 200;
@@ -76,7 +76,7 @@ pub async fn create(
     }
     view.layout = layout;
     view.repartition_topics =
-        stages.iter().map(|stage| format!("{}-{stage}-repartition", view.application)).collect();
+        stages.iter().map(|stage| repartition_topic(&view.application, stage)).collect();
     let widest = check_inputs(context, &mut view).await?;
     let partitions =
         options.get("partitions").map_or(Some(widest), |it| it.parse().ok().filter(|it| *it > 0));
