@@ -125,6 +125,7 @@ class ViewLifecycle(unittest.TestCase):
         flush()
         self.assertIn("view revenue is incomplete", warnings("wait for doubled; select * from doubled"))
         eventually("the count", lambda: status("revenue")["bad_records"] == 1)
+        self.assertEqual(status("revenue")["state"], "incomplete")
 
         self.server.process.terminate()
         # Closing its standard input first would make it exit without handing over its views.

@@ -16,6 +16,9 @@ use keld_sql_engine::{ErrorKind, OffsetRange, RangeReader, Result, Rows, Stateme
 use super::{find, pause, unknown};
 use crate::status::{Status, Statuses};
 
+/// A busy view always has some lag, so only more offsets than this are reported.
+pub(super) const LAG_MAX: u64 = 10_000;
+
 /// `WAIT FOR` checks this often whether a runner still runs the view, in polls.
 const POLLS_PER_CHECK: u32 = 40;
 
@@ -90,6 +93,8 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
                 kind: definition.kind(),
                 view,
                 lag: lag.ok(),
+                late: statuses.late(&view.application),
+                bad_records: statuses.bad_records(&view.application, now_ms),
                 runners: statuses.live(&view.application, now_ms),
             });
         }
@@ -113,8 +118,8 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
             Arc::new(watermarks.collect::<TimestampMillisecondArray>().with_timezone(UTC)),
         ),
         ("state_bytes", numbers(&|view| view.sum(|it| it.state_bytes))),
-        ("late", numbers(&|row| statuses.late(&row.view.application))),
-        ("bad_records", numbers(&|row| statuses.bad_records(&row.view.application, now_ms))),
+        ("late", numbers(&|row| row.late)),
+        ("bad_records", numbers(&|row| row.bad_records)),
         ("error", texts(&|view| view.runners.iter().find_map(|it| it.error.as_deref()))),
     ];
     if views.iter().any(|view| view.runners.is_empty()) {
@@ -135,6 +140,8 @@ struct ViewRow<'v> {
     kind: &'v str,
     view: &'v View,
     lag: Option<u64>,
+    late: Option<u64>,
+    bad_records: Option<u64>,
     runners: Vec<&'v Status>,
 }
 
@@ -145,6 +152,8 @@ impl ViewRow<'_> {
             [] => "no server",
             runners if runners.iter().any(|it| it.error.is_some()) => "failed",
             runners if runners.iter().all(|it| it.is_waiting) => "waiting",
+            _ if self.late.max(self.bad_records) > Some(0) => "incomplete",
+            _ if self.lag >= Some(LAG_MAX) => "lagging",
             _ => "running",
         }
     }

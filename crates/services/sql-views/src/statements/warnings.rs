@@ -6,11 +6,8 @@ use keld_sql_engine::definitions::View;
 use keld_sql_engine::table::Tables;
 use keld_sql_engine::{ErrorKind, StatementContext};
 
-use super::progress::{add_with_inputs, lag};
+use super::progress::{LAG_MAX, add_with_inputs, lag};
 use crate::status::{self, Statuses};
-
-/// A busy view always has some lag, so only more offsets than this are reported.
-const LAG_MAX: u64 = 10_000;
 
 /// Adds a warning for each view among `tables` and their inputs that has stopped, lags or has left
 /// out records. It never fails the statement.
