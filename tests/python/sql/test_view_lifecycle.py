@@ -212,3 +212,13 @@ class ViewLifecycle(unittest.TestCase):
             self.assertEqual(rows(f"select id from {table} order by 1"), [(3,), (4,)], table)
         self.assertNotIn("incomplete", warnings("select * from in_stock, found"))
         output("drop materialized view in_stock; drop stream found")
+
+    def test_a_view_can_read_whole_numbers_as_doubles(self):
+        create("priced", [{"total": 10}])
+        query = "select sum(total) total from priced"
+        self.assertIn("numbers must be", error(f"create materialized view takings with (numbers = 'x') as {query}"))
+        output(f"create materialized view takings with (numbers = 'double') as {query}")
+        send("priced", {"total": 19.5})
+        flush()
+        self.assertEqual(rows("wait for takings; select * from takings"), [(29.5,)])
+        output("drop materialized view takings")

@@ -61,8 +61,8 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
     }
     let is_materialized = kind != "stream";
     let known: &[&str] = match is_materialized {
-        true => &["partitions", TOPIC_CONFIGS],
-        false => &["partitions", "grace", "idle_timeout", TOPIC_CONFIGS],
+        true => &["partitions", "numbers", TOPIC_CONFIGS],
+        false => &["partitions", "numbers", "grace", "idle_timeout", TOPIC_CONFIGS],
     };
     let options = parse_options(parser, known)?;
     parser.expect_keyword_is(Keyword::AS)?;

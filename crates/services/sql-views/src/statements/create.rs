@@ -9,6 +9,7 @@ use keld_client::{
 use keld_sql_engine::definitions::{self, Definition, View};
 use keld_sql_engine::statement::CreateView;
 use keld_sql_engine::table::Tables;
+use keld_sql_engine::types::ColumnType;
 use keld_sql_engine::windows::interval_ms;
 use keld_sql_engine::{ErrorKind, Result, Session, StatementContext};
 
@@ -45,7 +46,14 @@ pub async fn create(
                     ))
             },
         )?;
-    let planned = session.plan(context, &create.query, &Tables::new()).await?;
+    let mut planned = session.plan(context, &create.query, &Tables::new()).await?;
+    match options.get("numbers").map(String::as_str) {
+        None | Some("sampled") => {}
+        Some("double") => {
+            planned = session.plan(context, &create.query, &with_doubles(&planned.tables)).await?;
+        }
+        Some(_) => return Err(ErrorKind::Invalid.error("numbers must be 'sampled' or 'double'")),
+    }
     let duration =
         |option, default| interval_ms(options.get(option).map_or(default, String::as_str));
     let mut view = View {
@@ -68,7 +76,9 @@ pub async fn create(
     };
     let Compiled { columns, stages, layout, has_windows, initial, notices, .. } =
         compile(&planned, &view, name, context)?;
-    let is_for_windows = |option: &&String| *option != "partitions" && !is_topic_config(option);
+    let is_for_windows = |option: &&String| {
+        !["partitions", "numbers"].contains(&option.as_str()) && !is_topic_config(option)
+    };
     if let Some(option) = options.keys().find(is_for_windows).filter(|_| !has_windows) {
         return Err(ErrorKind::Invalid.error(format!(
             "the option {option} has no effect on a stream that does not aggregate windows"
@@ -112,6 +122,26 @@ pub async fn create(
     }
     notices.into_iter().for_each(|notice| context.progress().notice(notice));
     Ok(())
+}
+
+/// Makes each integer column a double, in the tables whose types come from a sample of plain JSON.
+fn with_doubles(tables: &Tables) -> Tables {
+    fn widen(column_type: &mut ColumnType) {
+        match column_type {
+            ColumnType::BigInt => *column_type = ColumnType::Double,
+            ColumnType::List(item) => widen(item),
+            ColumnType::Struct(fields) => {
+                fields.iter_mut().for_each(|it| widen(&mut it.column_type))
+            }
+            _ => {}
+        }
+    }
+
+    let mut tables = tables.clone();
+    for table in tables.values_mut().filter(|it| it.is_plain_json()) {
+        Arc::make_mut(table).columns.iter_mut().for_each(|it| widen(&mut it.column_type));
+    }
+    tables
 }
 
 /// Checks that the user may read every input, and records the topic IDs. Returns the largest number
