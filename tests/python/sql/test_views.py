@@ -114,6 +114,8 @@ class Streams(unittest.TestCase):
             ("materialized view", "select n from t order by n", "ORDER BY"),
             ("materialized view", "select n from t limit 1", "LIMIT"),
             ("materialized view", "select rank() over (order by n) from t", "OVER"),
+            ("materialized view", "select row_number() over (order by n) from t", "without a limit"),
+            ("stream", "select * from (select row_number() over (order by n) r from t) where r = 1", "take a row"),
             ("materialized view", "select median(n) from t", "median"),
             ("materialized view", "select n from t where n in (select n from t)", "subquery"),
             ("materialized view", "select n from t where _time > now()", "now()"),

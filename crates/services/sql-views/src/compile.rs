@@ -32,6 +32,7 @@ mod aggregates;
 mod flow;
 mod joins;
 mod prepare;
+mod row_numbers;
 mod sink;
 mod time_roles;
 
@@ -77,6 +78,8 @@ struct Compiler<'t, 's> {
     /// Whether a window's distinct values have their own state entries, as they do from `v3` on.
     splits_distinct_values: bool,
     grace_ms: i64,
+    /// Passes the limit of a `row_number()` from its filter down to it.
+    row_limit: Option<usize>,
     topics: BTreeMap<String, TopicStream<'t>>,
     stages: Vec<String>,
     layout: String,
@@ -105,6 +108,7 @@ pub(crate) fn compile(
         is_materialized: view.is_materialized,
         splits_distinct_values: !matches!(version(view).1, Semantics::V1 | Semantics::V2),
         grace_ms: view.grace_ms,
+        row_limit: None,
         topics: BTreeMap::new(),
         stages: Vec::new(),
         layout: version(view).0.to_owned(),
@@ -153,6 +157,7 @@ impl<'t> Compiler<'t, '_> {
             LogicalPlan::TableScan(scan) => self.scan(scan),
             LogicalPlan::SubqueryAlias(alias) => self.flow(&alias.input),
             LogicalPlan::Filter(filter) => {
+                self.row_limit = row_numbers::limit(filter);
                 let mut flow = self.flow(&filter.input)?;
                 flow.steps.push(Arc::new(Step::Filter(
                     self.physical(&filter.predicate, filter.input.schema())?,
@@ -168,6 +173,7 @@ impl<'t> Compiler<'t, '_> {
             LogicalPlan::Union(union) => self.union(union),
             LogicalPlan::Join(join) => self.join(join),
             LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate),
+            LogicalPlan::Window(window) => self.row_number(window),
             LogicalPlan::EmptyRelation(_) => Err(unsupported("a query that can have no rows")),
             other => Err(unsupported(&other.display().to_string())),
         }

@@ -18,7 +18,7 @@ use keld_sql_engine::{ErrorKind, Result, SqlError};
 pub(super) fn unsupported(what: &str) -> SqlError {
     ErrorKind::Unsupported.error(format!("a view cannot use {what}")).with_hint(
         "views support filters, projections, unnest, UNION ALL, joins with latest(), grouped \
-         aggregates, TUMBLE and HOP. Apply the rest when you query the view, or use Flink",
+         aggregates, row_number(), TUMBLE and HOP. Apply the rest when you query the view, or use Flink",
     )
 }
 
@@ -47,7 +47,6 @@ fn check_operator(node: &LogicalPlan) -> Result<()> {
     Err(unsupported(match node {
         LogicalPlan::Sort(_) => "ORDER BY",
         LogicalPlan::Limit(_) => "LIMIT",
-        LogicalPlan::Window(_) => "a window function (OVER)",
         LogicalPlan::Distinct(Distinct::On(_)) => "DISTINCT ON",
         LogicalPlan::RecursiveQuery(_) => "WITH RECURSIVE",
         LogicalPlan::Values(_) => "VALUES",
@@ -65,6 +64,9 @@ fn check_expression(expr: &Expr) -> Result<()> {
         | Expr::ScalarSubquery(_)
         | Expr::SetComparison(_) => unsupported("a subquery in an expression"),
         Expr::GroupingSet(_) => unsupported("GROUPING SETS, ROLLUP or CUBE"),
+        Expr::WindowFunction(call) if call.fun.name() != "row_number" => {
+            unsupported(&format!("the window function {}() OVER", call.fun.name()))
+        }
         Expr::Placeholder(_) => unsupported("a parameter"),
         Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
             unsupported(&format!("{}(), whose result changes between calls", call.name()))

@@ -19,7 +19,7 @@ use crate::changes::{Change, Changes, Origin, RowCodec};
 pub(crate) const FIELD_PREFIX: &str = "a";
 
 /// The longest key of a state entry, a little below the limit of the files on disk.
-const STATE_KEY_BYTES_MAX: usize = 65_000;
+pub(crate) const STATE_KEY_BYTES_MAX: usize = 65_000;
 
 /// The most bytes of distinct values in one change of a group. JSON can make them six times longer,
 /// which still fits a record.

@@ -124,6 +124,11 @@ fn views_continue_after_later_events() {
 }
 
 #[test]
+fn top_rows_and_ordered_aggregates_equal_their_queries() {
+    run(&keld(), &["test_view_operators"], &[]);
+}
+
+#[test]
 fn columns_have_their_source_types() {
     run(&keld(), &["test_source_types"], &[]);
 }

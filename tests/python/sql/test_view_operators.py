@@ -1,0 +1,63 @@
+"""Views with row_number() and ordered aggregates, against the same queries run once."""
+
+import unittest
+
+from support import (
+    Server,
+    assert_same_rows,
+    create,
+    error,
+    flush,
+    output,
+    rows,
+    seeded,
+    send,
+    warnings,
+)
+
+
+def setUpModule():
+    unittest.addModuleCleanup(Server("--failover-timeout", "6").close)
+
+
+class ViewOperators(unittest.TestCase):
+    def check(self, topic: str, views: dict[str, str]) -> None:
+        """Compares views of `topic` with their queries, while keys are inserted, updated and deleted."""
+        random = seeded()
+        create(topic, partitions=2)
+        output(f"create table {topic} (id int, shop text, price int, weight double)")
+        output(";".join(f"create materialized view {name} as {query}" for name, query in views.items()))
+
+        for start in [0, 150]:
+            for number in range(start, start + 150):
+                row = {
+                    "id": number,
+                    "shop": random.choice(["a", "b", "c", None]),
+                    "price": random.choice([None, *range(-5, 10)]),
+                    "weight": 1e4 + random.random(),
+                }
+                send(topic, row if random.random() < 0.8 else None, str(random.randrange(30)))
+            flush()
+            for name, query in views.items():
+                assert_same_rows(rows(f"wait for {name}; select * from {name}"), rows(query), name)
+        self.assertNotIn("incomplete", warnings(f"select 1 from {', '.join(views)} limit 1"))
+
+    def test_top_rows_equal_their_queries(self):
+        def top(columns: str, over: str, source: str, condition: str) -> str:
+            return f"select * from (select {columns}, row_number() over ({over}) r from {source}) where {condition}"
+
+        totals = "(select shop, count(*) n from latest(bids) group by 1)"
+        self.check(
+            "bids",
+            {
+                "dearest": top("id, shop", "partition by shop order by price desc, id", "latest(bids)", "r <= 3"),
+                "newest": top("id, shop", "partition by shop order by id desc nulls last", "bids", "r = 1"),
+                "busiest": top("shop, n", "order by n desc, shop", totals, "r < 3"),
+            },
+        )
+
+    def test_a_stream_keeps_the_first_row_of_each_group(self):
+        create("retried", [{"id": number % 3, "attempt": number // 3} for number in range(9)])
+        numbered = "select id, attempt, row_number() over (partition by id) r from retried"
+        output(f"create stream once as select id, attempt from ({numbered}) where r = 1; wait for once")
+        self.assertEqual(rows("select * from once order by id"), [(0, 0), (1, 0), (2, 0)])
