@@ -61,3 +61,19 @@ class ViewOperators(unittest.TestCase):
         numbered = "select id, attempt, row_number() over (partition by id) r from retried"
         output(f"create stream once as select id, attempt from ({numbered}) where r = 1; wait for once")
         self.assertEqual(rows("select * from once order by id"), [(0, 0), (1, 0), (2, 0)])
+
+    def test_ordered_and_statistical_aggregates_equal_their_queries(self):
+        calls = """stddev(weight) a, var_pop(price) b, median(price) c,
+            percentile_cont(0.25) within group (order by weight desc) d,
+            first_value(price order by id) e, last_value(weight order by price desc, id) f,
+            array_agg(price order by id desc) filter (where id is not null) g,
+            array_agg(distinct price order by price) h"""
+        self.check(
+            "parcels",
+            {
+                "of_current": f"select shop, {calls} from latest(parcels) group by 1",
+                "of_all": f"select shop, {calls} from parcels where id is not null group by 1",
+            },
+        )
+        window = "select median(price) from tumble(parcels, _time, interval '1 minute') group by window_start"
+        self.assertIn("median in a stream", error(f"create stream refused as {window}"))

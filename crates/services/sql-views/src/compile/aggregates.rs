@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use datafusion::common::DFSchema;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, cast, lit, when};
 use keld_sql_engine::Result;
 use keld_sql_engine::types::ColumnType;
@@ -16,7 +18,7 @@ use super::time_roles::{TimeRole, role_of};
 use crate::changes::{Change, RowCodec, schema_of};
 use crate::operators::accumulator::{Call, Function};
 use crate::operators::aggregate::{
-    CallInput, Calls, FIELD_PREFIX, GLOBAL_KEY, PartialAggregate, WindowDistinct,
+    ArgumentOrder, CallInput, Calls, FIELD_PREFIX, GLOBAL_KEY, PartialAggregate, WindowDistinct,
 };
 
 impl<'t> Compiler<'t, '_> {
@@ -102,17 +104,7 @@ impl<'t> Compiler<'t, '_> {
             other => return Err(unsupported(&other.to_string())),
         };
         let name = call.func.name();
-        let (function, mut argument) = match (name, &call.params.args[..]) {
-            ("count", [argument]) => (Function::Count, argument.clone()),
-            ("sum", [argument]) => (Function::Sum, argument.clone()),
-            ("avg", [argument]) => (Function::Avg, argument.clone()),
-            ("min" | "bool_and", [argument]) => (Function::Min, argument.clone()),
-            ("max" | "bool_or", [argument]) => (Function::Max, argument.clone()),
-            _ => {
-                let error = unsupported(&format!("the aggregate function {name}"));
-                return Err(error.with_hint("views support count, sum, avg, min, max, bool_and and bool_or, each with one argument"));
-            }
-        };
+        let (function, mut argument) = function(call)?;
         if function == Function::Count
             && !call.params.distinct
             && !matches!(argument, Expr::Literal(..))
@@ -120,20 +112,87 @@ impl<'t> Compiler<'t, '_> {
             argument = when(argument.is_not_null(), lit(true)).end()?;
         }
         let data_type = argument.get_type(schema)?;
-        let stored = match ColumnType::of_arrow(&data_type) {
-            None | Some(ColumnType::Bytes | ColumnType::List(_) | ColumnType::Struct(_)) => {
-                return Err(unsupported(&format!("{name} of the type {data_type}")));
-            }
-            Some(stored) => stored,
+        let is_ordered =
+            matches!(function, Function::First | Function::Last | Function::ArrayAgg { .. });
+        let stored = match (ColumnType::of_arrow(&data_type), function) {
+            (Some(stored), _) if is_ordered => Some(stored),
+            (_, Function::Variance { .. }) => Some(ColumnType::Double),
+            (stored, Function::Percentile(_)) => stored.filter(|it| *it == ColumnType::Double),
+            (Some(ColumnType::Bytes | ColumnType::List(_) | ColumnType::Struct(_)), _) => None,
+            (stored, _) => stored,
+        };
+        let stored = stored.ok_or_else(|| {
+            unsupported(&format!("{name} of the type {data_type}"))
+                .with_hint("cast the argument to double or to text")
+        })?;
+
+        let argument = self.projection(&[cast(argument, stored.arrow())], schema)?;
+        let order = match is_ordered {
+            true => Some(ArgumentOrder {
+                key: self.sort_key(&call.params.order_by, schema)?,
+                codec: RowCodec::numbered(&argument.schema, "")?,
+                ignores_nulls: call.params.null_treatment == Some(NullTreatment::IgnoreNulls),
+            }),
+            false => None,
         };
         let input = CallInput {
             filter: call.params.filter.as_ref().map(|it| self.physical(it, schema)).transpose()?,
-            argument: self.projection(&[cast(argument, stored.arrow())], schema)?,
+            argument,
+            order,
         };
         let keeps_values = match function {
-            Function::Min | Function::Max => is_updating,
+            Function::Min | Function::Max | Function::First | Function::Last => is_updating,
+            Function::ArrayAgg { .. } | Function::Percentile(_) => true,
             _ => call.params.distinct,
         };
-        Ok((Call { function, keeps_values, argument: stored, result: result.clone() }, input))
+        let call = Call { function, keeps_values, argument: stored, result: result.clone() };
+        // The state of a stream's window is one record, which could not hold all values.
+        if call.reads_all_values() && !self.is_materialized {
+            return Err(unsupported(&format!("{name} in a stream"))
+                .with_hint("use CREATE MATERIALIZED VIEW, which can also group by window"));
+        }
+        Ok((call, input))
     }
+}
+
+/// The function of a call, and its argument.
+fn function(call: &AggregateFunction) -> Result<(Function, Expr)> {
+    let name = call.func.name();
+    let order = &call.params.order_by;
+    let is_distinct = call.params.distinct;
+    let unknown = || {
+        unsupported(&format!("this form of the aggregate function {name}")).with_hint(
+            "views support count, sum, avg, min, max, bool_and, bool_or, stddev, variance, median, \
+             percentile_cont, array_agg, and first_value and last_value with ORDER BY",
+        )
+    };
+
+    let function = match (name, &call.params.args[..]) {
+        ("count", [_]) => Function::Count,
+        ("sum", [_]) => Function::Sum,
+        ("avg", [_]) => Function::Avg,
+        ("min" | "bool_and", [_]) => Function::Min,
+        ("max" | "bool_or", [_]) => Function::Max,
+        ("var" | "var_pop" | "stddev" | "stddev_pop", [_]) => Function::Variance {
+            is_sample: !name.ends_with("_pop"),
+            is_root: name.starts_with("stddev"),
+        },
+        ("first_value", [_]) if !order.is_empty() => Function::First,
+        ("last_value", [_]) if !order.is_empty() => Function::Last,
+        // With another order, equal values would have different keys.
+        ("array_agg", [value]) if !is_distinct || order.iter().all(|it| it.expr == *value) => {
+            Function::ArrayAgg { is_distinct }
+        }
+        ("median", [_]) if !is_distinct => Function::Percentile(0.5),
+        ("percentile_cont", [_, fraction]) if !is_distinct => {
+            let fraction = fraction.as_literal().and_then(|it| it.cast_to(&DataType::Float64).ok());
+            let Some(ScalarValue::Float64(Some(fraction @ 0.0..=1.0))) = fraction else {
+                return Err(unknown());
+            };
+            let is_ascending = order.iter().all(|it| it.asc);
+            Function::Percentile(if is_ascending { fraction } else { 1.0 - fraction })
+        }
+        _ => return Err(unknown()),
+    };
+    Ok((function, call.params.args[0].clone()))
 }

@@ -18,14 +18,30 @@ use serde::{Deserialize, Serialize};
 /// Floats of at least this size are summed separately, divided by it, so that no sum overflows.
 const HUGE: f64 = 1.340_780_792_994_259_7e154;
 
+/// The longest result of `array_agg`. The state stores it as a JSON string, in one record.
+const ARRAY_BYTES_MAX: usize = 4 << 20;
+
 /// An aggregate function.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Function {
     Count,
     Sum,
     Avg,
     Min,
     Max,
+    /// The variance, or its square root. A sample has one degree of freedom fewer.
+    Variance {
+        is_sample: bool,
+        is_root: bool,
+    },
+    /// `first_value`, whose values are [ordered](Value::ordered). So are those of the next two.
+    First,
+    Last,
+    ArrayAgg {
+        is_distinct: bool,
+    },
+    /// `percentile_cont` at this fraction.
+    Percentile(f64),
 }
 
 /// One call of an aggregate function.
@@ -59,6 +75,11 @@ pub(crate) struct Accumulator {
     sum: i128,
     #[serde(rename = "f", skip_serializing_if = "is_default")]
     floats: ExactSum,
+    #[serde(rename = "q", skip_serializing_if = "is_default")]
+    squares: ExactSum,
+    /// The result of a call that [reads all values](Call::reads_all_values), as JSON.
+    #[serde(rename = "r", skip_serializing_if = "is_default")]
+    summary: Option<String>,
     #[serde(rename = "e", skip_serializing_if = "is_default")]
     pub(crate) extreme: Option<Value>,
     /// The number of rows with each value that has not been [counted](Self::count).
@@ -128,12 +149,40 @@ pub(crate) fn values(array: &ArrayRef) -> Result<Vec<Option<Value>>> {
     })
 }
 
+impl Value {
+    /// A JSON value of any type that sorts by `key`: the key in hexadecimal, a space and the JSON.
+    pub(crate) fn ordered(key: &[u8], json: &[u8]) -> Self {
+        let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+        let mut text: String = digits.filter_map(|it| char::from_digit(it.into(), 16)).collect();
+        text.push(' ');
+        text.push_str(&String::from_utf8_lossy(json));
+        Self::Text(text)
+    }
+
+    /// The JSON of an [ordered](Self::ordered) value.
+    fn ordered_json(&self) -> &str {
+        match self {
+            Self::Text(text) => text.split_once(' ').map_or("null", |(_, json)| json),
+            Self::Number(_) => "null",
+        }
+    }
+
+    fn of_float(float: f64) -> Self {
+        Self::Number(float_order(float.to_bits().cast_signed()).into())
+    }
+}
+
 impl Call {
+    /// Whether each change of a group computes the result from all of its values.
+    pub(crate) fn reads_all_values(&self) -> bool {
+        matches!(self.function, Function::ArrayAgg { .. } | Function::Percentile(_))
+    }
+
     /// Whether `value` replaces `extreme` as the result of `min` or `max`.
     fn prefers(&self, value: &Value, extreme: Option<&Value>) -> bool {
         match self.function {
-            Function::Min => extreme.is_none_or(|extreme| value < extreme),
-            Function::Max => extreme.is_none_or(|extreme| value > extreme),
+            Function::Min | Function::First => extreme.is_none_or(|extreme| value < extreme),
+            Function::Max | Function::Last => extreme.is_none_or(|extreme| value > extreme),
             _ => false,
         }
     }
@@ -177,6 +226,13 @@ impl Accumulator {
             (Function::Sum | Function::Avg, Value::Number(number)) => {
                 self.sum = self.sum.wrapping_add(number.wrapping_mul(weight.into()));
             }
+            (Function::Variance { .. }, Value::Number(number)) => {
+                let value = float(*number);
+                self.floats.add(value, weight);
+                for part in exact_product(value, value) {
+                    self.squares.add(part, weight);
+                }
+            }
             _ if weight > 0 => self.offer(call, value),
             _ => {}
         }
@@ -193,20 +249,66 @@ impl Accumulator {
         self.count += other.count;
         self.sum = self.sum.wrapping_add(other.sum);
         self.floats.merge(&other.floats);
+        self.squares.merge(&other.squares);
         other.extreme.iter().for_each(|value| self.offer(call, value));
         for (value, weight) in &other.values {
             *self.values.entry(value.clone()).or_default() += weight;
         }
     }
 
+    /// Computes the result of a call that reads all values, from the number of rows with each.
+    pub(crate) fn summarize(&mut self, call: &Call, values: &BTreeMap<Value, i64>) {
+        let is_distinct = call.function == Function::ArrayAgg { is_distinct: true };
+        let rows = values.iter().flat_map(|(value, rows)| {
+            let rows = usize::try_from(*rows).unwrap_or(0);
+            std::iter::repeat_n(value, if is_distinct { rows.min(1) } else { rows })
+        });
+
+        self.summary = match call.function {
+            Function::Percentile(fraction) => {
+                percentile(rows, fraction).map(|it| call.json(&Value::of_float(it)))
+            }
+            _ => Some(array(rows)),
+        };
+    }
+
+    fn variance(&self, is_sample: bool) -> Option<f64> {
+        let count = self.count as f64;
+        let degrees = count - f64::from(u8::from(is_sample));
+        if degrees <= 0.0 {
+            return None;
+        }
+        if self.squares.special != [0; 3] {
+            return Some(f64::NAN);
+        }
+
+        // The count times the sum of squares, minus the squared sum. The two can be nearly equal.
+        let scaled = self.squares.partials().map(|it| exact_product(it, count));
+        let squared = self
+            .floats
+            .partials()
+            .flat_map(|one| self.floats.partials().map(move |other| exact_product(-one, other)));
+        let mut difference = Vec::new();
+        scaled.chain(squared).flatten().for_each(|part| grow(&mut difference, part));
+        Some(difference.iter().sum::<f64>().abs() / (count * degrees))
+    }
+
     /// The result as JSON.
     pub(crate) fn result(&self, call: &Call) -> String {
-        let of_float =
-            |float: f64| Value::Number(float_order(float.to_bits().cast_signed()).into());
+        let of_float = Value::of_float;
         let value = match (call.function, &call.argument, &call.result) {
             (Function::Count, ..) => return self.count.to_string(),
             _ if self.count == 0 => None,
             (Function::Min | Function::Max, ..) => self.extreme.clone(),
+            (Function::First | Function::Last, ..) => {
+                return self.extreme.as_ref().map_or("null", Value::ordered_json).to_owned();
+            }
+            (Function::ArrayAgg { .. } | Function::Percentile(_), ..) => {
+                return self.summary.as_deref().unwrap_or("null").to_owned();
+            }
+            (Function::Variance { is_sample, is_root }, ..) => {
+                self.variance(is_sample).map(|it| of_float(if is_root { it.sqrt() } else { it }))
+            }
             (Function::Sum, ColumnType::Double, _) => Some(of_float(self.floats.total())),
             (Function::Avg, ColumnType::Double, _) => {
                 Some(of_float(self.floats.total() / self.count as f64))
@@ -241,6 +343,10 @@ impl ExactSum {
         self.special.iter_mut().zip(other.special).for_each(|(own, other)| *own += other);
     }
 
+    fn partials(&self) -> impl Iterator<Item = f64> + '_ {
+        self.small.iter().copied().chain(self.huge.iter().map(|it| it * HUGE))
+    }
+
     fn total(&self) -> f64 {
         let sum = |partials: &[f64]| partials.iter().fold(0.0, |sum, partial| sum + partial);
         match self.special {
@@ -250,6 +356,39 @@ impl ExactSum {
             _ => f64::NAN,
         }
     }
+}
+
+/// The rounded product, and its rounding error.
+fn exact_product(one: f64, other: f64) -> [f64; 2] {
+    let product = one * other;
+    [product, one.mul_add(other, -product)]
+}
+
+/// Interpolates between the two sorted floats around `fraction` of `rows`.
+fn percentile<'v>(rows: impl Iterator<Item = &'v Value> + Clone, fraction: f64) -> Option<f64> {
+    let position = fraction * rows.clone().count().checked_sub(1)? as f64;
+    let mut floats = rows.skip(position as usize).filter_map(|value| match value {
+        Value::Number(number) => Some(float(*number)),
+        Value::Text(_) => None,
+    });
+
+    let lower = floats.next()?;
+    let upper = floats.next().filter(|upper| position.fract() > 0.0 && *upper != lower);
+    Some(upper.map_or(lower, |upper| lower + (upper - lower) * position.fract()))
+}
+
+/// The JSON array of [ordered](Value::ordered) values. One that is too long becomes a string, which
+/// does not fit its column, so the group's row is a bad record until it is short enough again.
+fn array<'v>(rows: impl Iterator<Item = &'v Value>) -> String {
+    let mut json = String::from("[");
+    for value in rows {
+        json.push_str(if json.len() == 1 { "" } else { "," });
+        json.push_str(value.ordered_json());
+        if json.len() > ARRAY_BYTES_MAX {
+            return format!("\"an array of more than {} MiB\"", ARRAY_BYTES_MAX >> 20);
+        }
+    }
+    json + "]"
 }
 
 /// Adds `value` to partial sums that are ordered by size, keeping each rounding error as a partial.
@@ -280,6 +419,22 @@ mod tests {
             serde_json::from_str(&serde_json::to_string(&sum).unwrap()).unwrap();
         others.iter().for_each(|value| sum.add(*value, -1));
         assert_eq!(sum.total(), 0.1);
+    }
+
+    #[test]
+    fn a_variance_is_exact_far_from_zero_and_after_rows_are_taken_back() {
+        let call = Call {
+            function: Function::Variance { is_sample: true, is_root: false },
+            keeps_values: false,
+            argument: ColumnType::Double,
+            result: ColumnType::Double,
+        };
+        let mut accumulator = Accumulator::default();
+        for (value, weight) in [(1e200, 1), (1e12 + 1.0, 1), (1e12 + 2.0, 1), (1e200, -1)] {
+            accumulator.add(&call, Value::of_float(value), weight);
+        }
+        assert_eq!(accumulator.variance(true), Some(0.5));
+        assert_eq!(accumulator.variance(false), Some(0.25));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Grouped aggregation. Each batch is aggregated before it is repartitioned by group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use datafusion::arrow::array::AsArray as _;
+use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::TimestampMicrosecondType;
 use datafusion::common::HashMap;
 use datafusion::physical_expr::PhysicalExpr;
@@ -12,6 +13,7 @@ use keld_streams::{BatchOutput, Context, Json, ProcessError, Processor, Record};
 use serde::{Deserialize, Serialize};
 
 use super::accumulator::{self, Accumulator, Call, Value};
+use super::sort_key::SortKey;
 use super::stateless::{self, Projection};
 use crate::changes::{Change, Changes, Origin, RowCodec};
 
@@ -38,6 +40,14 @@ impl Json for GroupState {}
 pub(crate) struct CallInput {
     pub(crate) filter: Option<Arc<dyn PhysicalExpr>>,
     pub(crate) argument: Projection,
+    pub(crate) order: Option<ArgumentOrder>,
+}
+
+/// Makes an argument of any type an [ordered](Value::ordered) value.
+pub(crate) struct ArgumentOrder {
+    pub(crate) key: SortKey,
+    pub(crate) codec: RowCodec,
+    pub(crate) ignores_nulls: bool,
 }
 
 /// The half of an aggregation that comes before the repartition topic.
@@ -55,9 +65,24 @@ pub(crate) struct PartialAggregate {
 ///
 /// The state has `group key` → [`GroupState`], and `group key, NUL, call, NUL, value` → number of
 /// rows for the calls that keep their values. So an update costs the same in a group of any size,
-/// unless it takes back the last row with the extreme value.
+/// unless it takes back the last row with the extreme value, or a call reads all values.
 #[derive(Clone)]
 pub(crate) struct Calls(pub(crate) Arc<[Call]>);
+
+impl CallInput {
+    /// The argument of each row, or `None` if the call ignores the row.
+    fn values(&self, rows: &RecordBatch) -> Result<Vec<Option<Value>>> {
+        let argument = self.argument.evaluate(rows)?;
+        let Some(order) = &self.order else { return accumulator::values(argument.column(0)) };
+
+        let arrays = order.codec.encode_keys(&argument)?;
+        let values = order.key.of(rows)?.into_iter().zip(arrays).map(|(key, array)| {
+            let json = &array[1..array.len() - 1];
+            (!order.ignores_nulls || json != b"null").then(|| Value::ordered(&key, json))
+        });
+        Ok(values.collect())
+    }
+}
 
 impl PartialAggregate {
     /// Returns one change of state for each group in `changes`.
@@ -112,10 +137,7 @@ impl PartialAggregate {
             if origins.is_empty() {
                 continue;
             }
-            for (value, origin) in accumulator::values(input.argument.evaluate(rows)?.column(0))?
-                .into_iter()
-                .zip(origins)
-            {
+            for (value, origin) in input.values(rows)?.into_iter().zip(origins) {
                 if let Some(value) = value {
                     outputs[origin.input].value.calls[index].add(call, value, origin.weight.into());
                 }
@@ -256,13 +278,21 @@ impl Calls {
                 lost_extreme |= presence < 0 && accumulator.extreme.as_ref() == Some(&value);
             }
         }
+        if !lost_extreme && !call.reads_all_values() {
+            return Ok(());
+        }
+
+        let mut values = BTreeMap::new();
+        for (entry, state) in context.with_prefix(prefix)? {
+            let value: Value =
+                serde_json::from_slice(&entry[prefix.len()..]).map_err(ProcessError::new)?;
+            values.insert(value, state.rows);
+        }
         if lost_extreme {
             accumulator.extreme = None;
-            for (entry, _) in context.with_prefix(prefix)? {
-                let value: Value =
-                    serde_json::from_slice(&entry[prefix.len()..]).map_err(ProcessError::new)?;
-                accumulator.offer(call, &value);
-            }
+            values.keys().for_each(|value| accumulator.offer(call, value));
+        } else {
+            accumulator.summarize(call, &values);
         }
         Ok(())
     }
