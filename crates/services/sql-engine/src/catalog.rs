@@ -18,7 +18,7 @@ mod source_types;
 static NO_DEFINITIONS: Definitions = BTreeMap::new();
 
 /// The definitions, or none with a warning if the user may not read them.
-async fn visible_definitions(context: &StatementContext) -> Result<&Definitions> {
+pub(crate) async fn visible_definitions(context: &StatementContext) -> Result<&Definitions> {
     match context.definitions().await {
         Err(error) if error.kind == ErrorKind::Denied => {
             context.progress().notice(format!(
@@ -37,7 +37,7 @@ pub(crate) async fn list(context: &StatementContext) -> Result<BTreeMap<String, 
     let mut tables: BTreeMap<_, _> =
         topics.iter().map(|it| (it.name.to_string(), "topic")).collect();
     for (name, definition) in visible_definitions(context).await? {
-        if tables.contains_key(&definition.topic) {
+        if tables.contains_key(&definition.topic) || definition.plain_query.is_some() {
             tables.insert(name.clone(), definition.kind());
         }
     }
@@ -70,22 +70,30 @@ pub(crate) async fn resolve(
             let error = ErrorKind::UnknownTable.error(format!("view {name} is being dropped"));
             return Err(error.with_hint("run DROP again if it was interrupted"));
         }
-        Some(Definition { topic, columns, view: Some(view) }) if view.copies_values => {
+        Some(Definition { topic, columns, view: Some(view), .. }) if view.copies_values => {
             let mut table = of_topic(context, topic, is_latest, None).await?;
             add_known_columns(&mut table, columns);
             table
         }
-        Some(Definition { topic, columns, view: Some(view) }) => with_debezium_rows(TableSpec {
-            topic: topic.clone(),
+        Some(Definition { columns, plain_query: Some(_), .. }) => TableSpec {
             columns: columns.clone(),
-            rows: match (view.is_materialized, is_latest) {
-                (true, _) => RowSource::View,
-                (false, true) => RowSource::Latest,
-                (false, false) => RowSource::Records,
-            },
+            rows: RowSource::View,
             is_declared: true,
             ..TableSpec::default()
-        }),
+        },
+        Some(Definition { topic, columns, view: Some(view), .. }) => {
+            with_debezium_rows(TableSpec {
+                topic: topic.clone(),
+                columns: columns.clone(),
+                rows: match (view.is_materialized, is_latest) {
+                    (true, _) => RowSource::View,
+                    (false, true) => RowSource::Latest,
+                    (false, false) => RowSource::Records,
+                },
+                is_declared: true,
+                ..TableSpec::default()
+            })
+        }
         Some(Definition { topic, columns, .. }) => {
             of_topic(context, topic, is_latest, Some(columns)).await?
         }
@@ -157,7 +165,7 @@ pub(crate) async fn declare(context: &StatementContext, create: &CreateTable) ->
     let CreateTable { name, topic, columns, .. } = create;
     match context.definitions().await?.get(&name.text) {
         Some(_) if create.if_not_exists => return Ok(()),
-        Some(existing) if existing.view.is_some() || !create.or_replace => {
+        Some(existing) if existing.kind() != "table" || !create.or_replace => {
             let error = ErrorKind::AlreadyExists
                 .error(format!("{} {name} already exists", existing.kind()));
             return Err(
@@ -185,6 +193,6 @@ pub(crate) async fn declare(context: &StatementContext, create: &CreateTable) ->
         Column::new(name.find(fields()).unwrap_or(&name.text), column_type.clone())
     });
     let columns = crate::types::distinct(columns.collect())?;
-    let definition = Definition { topic: topic.clone(), columns, view: None };
+    let definition = Definition { topic: topic.clone(), columns, view: None, plain_query: None };
     definitions::write(context, &name.text, Some(&definition)).await
 }

@@ -31,12 +31,15 @@ pub type Definitions = BTreeMap<String, Definition>;
 /// A declared table or a view.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Definition {
-    /// The topic that holds the rows.
+    /// The topic that holds the rows. It is empty for a plain view.
     pub topic: String,
     /// The fields of its record values.
     pub columns: Vec<Column>,
     /// The query that writes the topic, unless this is a declared table.
     pub view: Option<View>,
+    /// The query of a plain view, which runs as part of each query that names the view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plain_query: Option<String>,
 }
 
 /// A continuous query.
@@ -80,6 +83,7 @@ impl Definition {
     /// The kind of object, as statements name it.
     pub fn kind(&self) -> &'static str {
         match &self.view {
+            None if self.plain_query.is_some() => "view",
             None => "table",
             Some(view) if view.is_materialized => "materialized view",
             Some(_) => "stream",

@@ -13,6 +13,7 @@ mod expansion;
 pub mod json_rows;
 mod name;
 mod numerals;
+mod plain_views;
 mod postgres_catalog;
 mod provider;
 mod result_columns;

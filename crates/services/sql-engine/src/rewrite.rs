@@ -15,12 +15,14 @@ use datafusion::sql::sqlparser::ast::{
 use crate::statement::parse_generated;
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, Semantics, SqlError};
+pub(crate) use inlining::inline_views;
 use relation::Relation;
 pub(crate) use relation::TableReference;
 use scopes::Scopes;
 use spelling::Spelling;
 use using::MergedColumns;
 
+mod inlining;
 mod planner_gaps;
 mod relation;
 mod scopes;

@@ -25,7 +25,7 @@ use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
     ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
-    numerals, postgres_catalog, result_columns, semantics, size_limit, windows,
+    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, windows,
 };
 
 /// The memory pool and the temporary files that the sessions of a process share.
@@ -121,6 +121,10 @@ impl Session {
             References::of(&mut syntax)?;
             (self.system_catalog()?, postgres_catalog::tables(context, &query.text).await?)
         } else {
+            // The state of a stream or a materialized view could not follow a replaced definition.
+            if !query.is_view {
+                plain_views::expand(context, &mut syntax).await?;
+            }
             let planner = match query.semantics {
                 Semantics::V1 => self.engine.context()?,
                 Semantics::V2 | Semantics::V3 => {
@@ -215,6 +219,15 @@ async fn resolve(
         Some(spec) => Arc::clone(spec),
         None => Arc::new(catalog::resolve(context, &table.name, table.is_latest).await?),
     };
+    if spec.topic.is_empty() {
+        return Err(ErrorKind::Unsupported
+            .error(format!(
+                "{} is a plain view, which streams, materialized views, latest(), TUMBLE and HOP \
+                 cannot read",
+                table.name
+            ))
+            .with_hint("use its query instead, or make it a stream or a materialized view"));
+    }
     Ok((table.key(), spec))
 }
 

@@ -62,7 +62,9 @@ pub enum Statement {
     CreateTable(CreateTable),
     /// `CREATE STREAM` or `CREATE MATERIALIZED VIEW`.
     CreateView(CreateView),
-    /// `DROP TABLE`, `DROP STREAM` or `DROP MATERIALIZED VIEW`.
+    /// `CREATE VIEW`.
+    CreatePlainView(CreatePlainView),
+    /// `DROP TABLE`, `DROP VIEW`, `DROP STREAM` or `DROP MATERIALIZED VIEW`.
     Drop {
         /// The kind of object, in the form of `Definition::kind`.
         kind: &'static str,
@@ -122,6 +124,15 @@ pub struct CreateView {
     pub options: BTreeMap<String, String>,
     /// The query.
     pub query: Query,
+}
+
+/// The definition of a plain view.
+#[derive(Clone, Debug)]
+pub struct CreatePlainView {
+    pub(crate) name: Name,
+    pub(crate) query: Query,
+    pub(crate) or_replace: bool,
+    pub(crate) if_not_exists: bool,
 }
 
 impl Query {
@@ -303,7 +314,7 @@ fn parse_name(parser: &mut Parser<'_>) -> Result<Name> {
 fn unsupported(source: &Source<'_>) -> SqlError {
     let start: String = source.text.chars().take(60).collect();
     ErrorKind::Unsupported.error(format!("this statement is not supported: {start}")).with_hint(
-        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, or CREATE and DROP of a TABLE, STREAM \
+        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, or CREATE and DROP of a TABLE, VIEW, STREAM \
          or MATERIALIZED VIEW",
     )
 }

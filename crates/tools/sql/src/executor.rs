@@ -32,7 +32,10 @@ pub(crate) fn returns_rows(statement: &Statement) -> bool {
 pub(crate) fn writes(statement: &Statement) -> bool {
     matches!(
         statement,
-        Statement::CreateTable(_) | Statement::CreateView(_) | Statement::Drop { .. }
+        Statement::CreateTable(_)
+            | Statement::CreateView(_)
+            | Statement::CreatePlainView(_)
+            | Statement::Drop { .. }
     )
 }
 
@@ -108,6 +111,9 @@ impl Executor {
                 } else {
                     "create stream"
                 })
+            }
+            Statement::CreatePlainView(create) => {
+                session.create_plain_view(context, create).await.map(|()| done("create view"))?
             }
             Statement::Drop { kind, name, if_exists } => {
                 keld_sql_views::drop(context, kind, name, *if_exists).await?;

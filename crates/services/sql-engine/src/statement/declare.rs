@@ -8,7 +8,10 @@ use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::script::Source;
-use super::{CreateTable, CreateView, Name, Query, Statement, eat_word, parse_name, unsupported};
+use super::{
+    CreatePlainView, CreateTable, CreateView, Name, Query, Statement, eat_word, parse_name,
+    unsupported,
+};
 use crate::types::{ColumnType, FIELDS_MAX};
 use crate::{ErrorKind, Result};
 
@@ -22,7 +25,7 @@ fn parse_kind(parser: &mut Parser<'_>) -> Option<&'static str> {
     if parser.parse_keywords(&[Keyword::MATERIALIZED, Keyword::VIEW]) {
         return Some("materialized view");
     }
-    ["table", "stream"].into_iter().find(|word| eat_word(parser, word))
+    ["table", "stream", "view"].into_iter().find(|word| eat_word(parser, word))
 }
 
 pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {
@@ -54,6 +57,15 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
             if_not_exists,
         }));
     }
+    if kind == "view" {
+        let query = parse_query(parser, source)?;
+        return Ok(Statement::CreatePlainView(CreatePlainView {
+            name,
+            query,
+            or_replace,
+            if_not_exists,
+        }));
+    }
     if or_replace {
         return Err(ErrorKind::Unsupported
             .error(format!("a {kind} cannot be replaced"))
@@ -65,10 +77,15 @@ pub(super) fn parse_create(parser: &mut Parser<'_>, source: &Source<'_>) -> Resu
         false => &["partitions", "numbers", "grace", "idle_timeout", TOPIC_CONFIGS],
     };
     let options = parse_options(parser, known)?;
+    let query = Query { is_view: true, ..parse_query(parser, source)? };
+    Ok(Statement::CreateView(CreateView { name, is_materialized, if_not_exists, options, query }))
+}
+
+/// Parses `AS` and the query that ends the statement.
+fn parse_query(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Query> {
     parser.expect_keyword_is(Keyword::AS)?;
     let text = source.text_from(parser.peek_token_ref().span.start).to_owned();
-    let query = Query { is_view: true, ..Query::new(text, parser.parse_statement()?)? };
-    Ok(Statement::CreateView(CreateView { name, is_materialized, if_not_exists, options, query }))
+    Query::new(text, parser.parse_statement()?)
 }
 
 pub(super) fn parse_drop(parser: &mut Parser<'_>, source: &Source<'_>) -> Result<Statement> {

@@ -109,7 +109,7 @@ pub async fn create(
         definitions::write(
             context,
             name,
-            Some(&Definition { topic: name.clone(), columns, view: Some(view) }),
+            Some(&Definition { topic: name.clone(), columns, view: Some(view), plain_query: None }),
         )
         .await
     };

@@ -32,6 +32,11 @@ fn queries_read_topics() {
 }
 
 #[test]
+fn plain_views_and_json_operators_work() {
+    run(&keld(), &["test_statements"], &[]);
+}
+
+#[test]
 fn bad_input_fails_with_its_cause() {
     run(&keld(), &["test_bad_input"], &[]);
 }
