@@ -28,3 +28,26 @@ class Statements(unittest.TestCase):
             ("drop view far; drop view per_city; select * from per_city", "does not exist"),
         ]:
             self.assertIn(cause, error(statement), statement)
+
+    def test_jsonb_operators_and_functions(self):
+        create("documents", [{"id": 1, "none": None, "o": {"a": [1, "x", {"b": 2.0}]}}])
+        for expression, expected in [
+            ("_value #>> '{o,a,1}'", "x"),
+            ("_value ? 'id'", True),
+            ("_value ? 'b'", False),
+            ("""_value::jsonb @> '{"o": {"a": [{"b": 2}]}}'""", True),
+            ("""_value @> '{"o": {"a": 1}}'""", False),
+            ("""'"x"'::jsonb <@ (_value->'o'->'a')""", True),
+            ("array[1, 2] @> array[2]", True),
+            ("jsonb_typeof(_value->'none')", "null"),
+            ("jsonb_typeof(_value->'missing')", None),
+            ("json_typeof(_value #> '{o,a,1}')", "string"),
+            ("jsonb_array_length(_value->'o'->'a')", 3),
+            ("jsonb_extract_path_text(_value::jsonb, 'o', 'a', '0')", "1"),
+        ]:
+            self.assertEqual(rows(f"select {expression} as result from documents"), [(expected,)], expression)
+
+        items = "select item from documents, jsonb_array_elements_text(_value->'o'->'a') item"
+        self.assertEqual(rows(items), [("1",), ("x",), ('{"b":2.0}',)])
+        self.assertEqual(rows("select jsonb_object_keys(_value) from documents"), [("id",), ("none",), ("o",)])
+        self.assertIn("expected an array", error("select jsonb_array_length(_value) from documents"))

@@ -22,6 +22,7 @@ mod array_literals;
 mod conditions;
 mod integers;
 mod intervals;
+mod json;
 pub(crate) mod lateral;
 mod set_operations;
 mod similar_to;
@@ -42,7 +43,7 @@ pub enum Semantics {
     V1,
     /// DataFusion's rules, corrected to match PostgreSQL's.
     V2,
-    /// Like `V2`, and `FLOAT` is double precision.
+    /// Like `V2`, and `FLOAT` is double precision, and `#>` takes a path such as `'{a,b}'`.
     #[default]
     V3,
 }
@@ -74,7 +75,10 @@ pub(crate) fn install(mut state: SessionState) -> SessionState {
     // Conditions are already pushed down in the logical plan.
     let mut physical_rules = state.physical_optimizers().to_vec();
     physical_rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
-    SessionStateBuilder::new_from_existing(state)
+    let mut functions: Vec<_> = json::functions().into_iter().map(Arc::new).collect();
+    let mut builder = SessionStateBuilder::new_from_existing(state);
+    builder.scalar_functions().get_or_insert_default().append(&mut functions);
+    builder
         .with_physical_optimizer_rules(physical_rules)
         .with_expr_planners(planners)
         .with_analyzer_rules(vec![

@@ -22,7 +22,7 @@ pub(super) fn correct(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
     Ok(Some(array_has(lit(ScalarValue::List(list)), value.clone())))
 }
 
-fn parse(text: &str) -> Option<Vec<Option<String>>> {
+pub(super) fn parse(text: &str) -> Option<Vec<Option<String>>> {
     let body = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
     let (mut characters, mut items) = (body.chars(), Vec::new());
     let mut is_complete = body.is_empty();

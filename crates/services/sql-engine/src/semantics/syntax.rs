@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     VisitMut as _, VisitorMut, visit_expressions,
 };
 
-use super::Semantics;
+use super::{Semantics, json};
 
 /// PostgreSQL's names of functions, with DataFusion's.
 const FUNCTIONS: &[(&str, &str)] =
@@ -127,6 +127,7 @@ impl VisitorMut for Rewriter {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<Infallible> {
+        json::rewrite_relation(factor);
         if let TableFactor::Function { name, args, alias, with_ordinality, .. } = factor
             && is_named(name, "unnest")
             && let Some(array_exprs) = expressions(args).into_iter().map(|it| it.cloned()).collect()
@@ -154,6 +155,13 @@ impl VisitorMut for Rewriter {
                 name_column(alias);
             }
             _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        if self.semantics != Semantics::V2 {
+            json::rewrite(expr);
         }
         ControlFlow::Continue(())
     }

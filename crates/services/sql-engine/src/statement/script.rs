@@ -47,7 +47,7 @@ pub(crate) fn parse_generated(text: &str) -> Result<Box<Query>> {
     Ok(source.parser(&source.dialect()).parse_query()?)
 }
 
-/// Makes `user` an ordinary name, because many records have such a field.
+/// Makes `user` an ordinary name, because many records have such a field, and `?` an operator.
 fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = Tokenizer::new(&GenericDialect {}, text).tokenize_with_location();
     let mut tokens = tokens.map_err(ParserError::from)?;
@@ -56,6 +56,9 @@ fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
             && word.keyword == Keyword::USER
         {
             word.keyword = Keyword::NoKeyword;
+        }
+        if matches!(token, Token::Placeholder(text) if text == "?") {
+            *token = Token::Question;
         }
     }
     Ok(tokens)
