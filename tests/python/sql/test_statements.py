@@ -2,7 +2,7 @@
 
 import unittest
 
-from support import create, error, output, rows
+from support import create, error, objects, output, rows
 
 
 class Statements(unittest.TestCase):
@@ -51,3 +51,6 @@ class Statements(unittest.TestCase):
         self.assertEqual(rows(items), [("1",), ("x",), ('{"b":2.0}',)])
         self.assertEqual(rows("select jsonb_object_keys(_value) from documents"), [("id",), ("none",), ("o",)])
         self.assertIn("expected an array", error("select jsonb_array_length(_value) from documents"))
+
+    def test_a_repeated_alias_gets_a_suffix(self):
+        self.assertEqual(objects("select 1 as a, 2 as a"), [{"a": 1, "a_1": 2}])

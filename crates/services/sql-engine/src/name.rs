@@ -59,3 +59,8 @@ impl fmt::Display for Name {
         f.write_str(&self.text)
     }
 }
+
+/// A name as DataFusion resolves it.
+pub(crate) fn normalized(name: &Ident) -> String {
+    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+}

@@ -38,7 +38,13 @@ pub(crate) fn alias_repeated(items: &mut [SelectItem]) {
         _ => None,
     });
     let (aliases, mut seen) = (aliases.collect::<HashSet<_>>(), HashSet::new());
+    let mut seen_aliases = HashSet::new();
     for (index, item) in items.iter_mut().enumerate() {
+        if let SelectItem::ExprWithAlias { alias, .. } = item
+            && !seen_aliases.insert(crate::name::normalized(alias))
+        {
+            *alias = Ident::with_quote('"', format!("{}_{index}", alias.value));
+        }
         if let SelectItem::UnnamedExpr(expr) = item
             && (!seen.insert(uncast(expr).to_string()) || aliases.contains(&default_name(expr)))
         {

@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{
     VisitorMut,
 };
 
+use crate::name::normalized;
 use crate::statement::parse_generated;
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, Semantics, SqlError};
@@ -59,11 +60,6 @@ struct WildcardSource {
 
 fn flow(result: Result<()>) -> ControlFlow<SqlError> {
     result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
-}
-
-/// A name as DataFusion resolves it.
-fn normalized(name: &Ident) -> String {
-    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
 }
 
 fn alias(name: Ident) -> TableAlias {
