@@ -48,11 +48,12 @@ class Postgres(unittest.TestCase):
     def setUp(self):
         self.connection = self.enterContext(self.server.connect())
 
-    def test_psql_lists_and_describes_tables(self):
-        def psql(text):
-            command = [os.environ["PSQL"], "-XAt", f"postgresql://anna@127.0.0.1:{self.server.port}/keld", "-c", text]
-            return subprocess.run(command, capture_output=True, text=True, check=True, timeout=TIMEOUT_S).stdout
+    def psql(self, text):
+        command = [os.environ["PSQL"], "-XAt", f"postgresql://anna@127.0.0.1:{self.server.port}/keld", "-c", text]
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=TIMEOUT_S).stdout
 
+    def test_psql_lists_and_describes_tables(self):
+        psql = self.psql
         self.assertEqual([line.split("|")[1] for line in psql(r"\dt").splitlines()], ["Web.Visits", "sales"])
         self.assertIn("amount|double precision", psql(r"\d sales"))
         self.assertIn("userId|bigint", psql(r'\d "Web.Visits"'))
@@ -78,6 +79,22 @@ class Postgres(unittest.TestCase):
                 found = self.connection.execute(query, values, binary=binary, prepare=prepare).fetchall()
                 self.assertEqual(found, [(3, decimal.Decimal("3.50"), at, at.date(), ["a"], True, None, at - NEW_YEAR)])
         self.assertEqual(self.connection.execute("select %s, %s", ["a", 1]).fetchall(), [("a", 1)])
+
+    def test_copy_to_stdout(self):
+        text = 'a,"b"\t\\\n'
+        query = f"select id, '{text}' as text, '' as empty, null::text as nothing from sales where id < 3"
+        for options in ["", "(format binary)"]:
+            with self.connection.cursor().copy(f"copy ({query}) to stdout {options}") as copy:
+                copy.set_types(["int8", "text", "text", "text"])
+                self.assertEqual(list(copy.rows()), [(1, text, "", None), (2, text, "", None)])
+        with self.connection.cursor().copy(f"copy ({query} limit 1) to stdout (format csv, header)") as copy:
+            self.assertEqual(b"".join(copy), b'id,text,empty,nothing\n1,"a,""b""\t\\\n","",\n')
+
+        lines = self.psql(r"\copy sales (id, name) to stdout csv header").splitlines()
+        self.assertEqual(lines, ["id,name", *(f"{n},n{n}" for n in range(1, 9))])
+        for statement in ["copy sales from stdin", "copy sales to stdout (quote 'x')"]:
+            with self.assertRaises(psycopg.errors.FeatureNotSupported):
+                self.connection.execute(statement)
 
     def test_jdbc(self):
         url = f"jdbc:postgresql://127.0.0.1:{self.server.port}/keld"

@@ -11,11 +11,13 @@ use crate::{ErrorKind, Result, Semantics, SqlError};
 use script::Source;
 
 mod catalog_query;
+mod copy;
 mod declare;
 mod dialect;
 mod script;
 
 pub use crate::name::Name;
+pub use copy::{CopyFormat, CopyOut};
 pub use script::is_complete;
 pub(crate) use script::parse_generated;
 
@@ -32,6 +34,8 @@ const OPERATORS_MAX: usize = 1000;
 pub enum Statement {
     /// `SELECT`, `VALUES`, or `EXPLAIN` of one.
     Query(Query),
+    /// `COPY … TO STDOUT`.
+    CopyOut(CopyOut),
     /// `SHOW TABLES`.
     ShowTables,
     /// `SHOW VIEWS`.
@@ -212,6 +216,10 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
         "select" | "with" | "values" | "explain" | "(" => {
             parser.prev_token();
             Statement::Query(Query::new(source.text.to_owned(), parser.parse_statement()?)?)
+        }
+        "copy" => {
+            parser.prev_token();
+            copy::parse(&mut parser, source)?
         }
         "create" => declare::parse_create(&mut parser, source)?,
         "drop" => declare::parse_drop(&mut parser, source)?,

@@ -77,6 +77,11 @@ impl Executor {
                 let planned = session.plan(context, query, &Tables::new()).await?;
                 Response::Rows(run_query(context, query, planned).await?)
             }
+            Statement::CopyOut(_) => {
+                return Err(ErrorKind::Unsupported
+                    .error("COPY works only for PostgreSQL clients")
+                    .with_hint("run the query itself, with -o csv"));
+            }
             Statement::ShowTables => Response::Rows(Session::show_tables(context).await?),
             Statement::ShowViews => Response::Rows(keld_sql_views::show_views(context).await?),
             Statement::Describe { name, is_latest } => {

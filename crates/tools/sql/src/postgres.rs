@@ -23,6 +23,7 @@ use authentication::Authentication;
 
 mod authentication;
 mod connection;
+mod copy;
 mod encoding;
 mod portal;
 mod socket;

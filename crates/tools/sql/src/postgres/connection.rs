@@ -18,9 +18,9 @@ use pgwire::messages::{PgWireBackendMessage as Backend, PgWireFrontendMessage as
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-use super::encoding;
 use super::portal::{Portal, Prepared};
 use super::socket::{Failed, Socket, closed};
+use super::{copy, encoding};
 use crate::executor::{Executor, Response, writes};
 
 const PREPARED_MAX: usize = 1000;
@@ -240,6 +240,9 @@ impl Connection {
                 .await?);
         };
         match statement {
+            Statement::CopyOut(out) => {
+                return copy::send(&mut self.socket, &mut self.executor, out).await;
+            }
             Statement::Transaction(command) => {
                 self.is_in_transaction = *command == TransactionCommand::Begin
             }
