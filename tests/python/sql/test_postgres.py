@@ -56,6 +56,8 @@ class Postgres(unittest.TestCase):
         psql = self.psql
         self.assertEqual([line.split("|")[1] for line in psql(r"\dt").splitlines()], ["Web.Visits", "sales"])
         self.assertIn("amount|double precision", psql(r"\d sales"))
+        self.assertEqual([line.split("|")[1] for line in psql(r"\dt+").splitlines()], ["Web.Visits", "sales"])
+        self.assertIn("amount|double precision", psql(r"\d+ sales"))
         self.assertIn("userId|bigint", psql(r'\d "Web.Visits"'))
         self.assertEqual(psql("select 1; select name, owner from sales where id = 2"), '1\nn2|{"n":1}\n')
 

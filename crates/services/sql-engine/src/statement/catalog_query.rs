@@ -10,6 +10,7 @@ use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 
 use super::script::{Source, parse_generated};
 use crate::name::SCHEMA;
+use crate::semantics::syntax::call;
 use crate::{ErrorKind, Result};
 
 /// Functions that only the catalog's context has.
@@ -18,6 +19,16 @@ const FUNCTIONS: &[&str] =
 
 /// The functions that are called without parentheses.
 const VARIABLES: &[&str] = &["current_catalog", "current_schema", "current_user", "session_user"];
+
+/// The functions that give null, because topics have no comments, and the catalog knows no sizes
+/// and no view definitions.
+const UNKNOWN_FUNCTIONS: &[&str] = &[
+    "col_description",
+    "obj_description",
+    "pg_get_viewdef",
+    "pg_size_pretty",
+    "shobj_description",
+];
 
 static PARSER: LazyLock<PostgresCompatibilityParser> =
     LazyLock::new(PostgresCompatibilityParser::new);
@@ -42,9 +53,26 @@ pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
     let statement = PARSER.parse(&text)?.pop();
     let mut statement = statement.ok_or_else(|| ErrorKind::Syntax.error("expected one query"))?;
     let replaced = ast::visit_expressions_mut(&mut statement, |expr| {
+        replace_unknown(expr);
         replace_to_regtype(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     });
     replaced.break_value().map_or(Ok(statement), Err)
+}
+
+/// Replaces the calls of psql's verbose listings that the catalog lacks with a null.
+fn replace_unknown(expr: &mut ast::Expr) {
+    let ast::Expr::Function(function) = expr else { return };
+    let name = function.name.to_string().to_lowercase();
+    let name = name.trim_start_matches("pg_catalog.");
+
+    // psql lists storage options with `array(SELECT …)`, which DataFusion cannot plan.
+    let lists_options =
+        name == "array_to_string" && function.args.to_string().contains("reloptions");
+    if lists_options || UNKNOWN_FUNCTIONS.contains(&name) {
+        // DataFusion refuses two columns that are both named `NULL`.
+        let text = ast::Expr::value(ast::Value::SingleQuotedString(name.to_owned()));
+        *expr = call("nullif", [text.clone(), text]);
+    }
 }
 
 /// psycopg looks up types with this function, which the catalog lacks.
