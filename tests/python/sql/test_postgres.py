@@ -82,6 +82,17 @@ class Postgres(unittest.TestCase):
                 self.assertEqual(found, [(3, decimal.Decimal("3.50"), at, at.date(), ["a"], True, None, at - NEW_YEAR)])
         self.assertEqual(self.connection.execute("select %s, %s", ["a", 1]).fetchall(), [("a", 1)])
 
+    def test_arrays_in_their_text_form(self):
+        for condition, array, count in [
+            ("name = any(%s)", ["n1", "n2", "a,b"], 2),
+            ("name = any(%s::text[])", ["n1", "n2"], 2),
+            ("name <> all(%s)", ["n1"], 7),
+            ("tags && %s", ["a", "b"], 8),
+            ("id = any(%s::int8[]) and id = any('{2,3}'::int8[])", "{1,2}", 1),
+        ]:
+            found = self.connection.execute(f"select count(*) from sales where {condition}", [array]).fetchone()
+            self.assertEqual(found, (count,), condition)
+
     def test_copy_to_stdout(self):
         text = 'a,"b"\t\\\n'
         query = f"select id, '{text}' as text, '' as empty, null::text as nothing from sales where id < 3"

@@ -34,6 +34,7 @@ pub use error::{ErrorKind, Result, SqlError};
 pub use provider::TopicTable;
 pub use scan::RangeReader;
 pub use semantics::Semantics;
+pub use semantics::array_literals::{array_parameters, parse_array};
 pub use session::{Engine, Planned, Rows, Session};
 pub use settings::{SERVER_VERSION, Settings};
 

@@ -18,7 +18,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingFunction;
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 
-mod array_literals;
+pub(crate) mod array_literals;
 mod conditions;
 mod integers;
 mod intervals;
@@ -43,7 +43,7 @@ pub enum Semantics {
     V1,
     /// DataFusion's rules, corrected to match PostgreSQL's.
     V2,
-    /// Like `V2`, and `FLOAT` is double precision, and `#>` takes a path such as `'{a,b}'`.
+    /// Like `V2`, and `FLOAT` is double precision, and `'{a,b}'` is an array in a cast or a JSON path.
     #[default]
     V3,
 }

@@ -61,14 +61,7 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
 pub(super) fn rewrite(expr: &mut Expr) {
     use BinaryOperator::{ArrowAt, AtArrow, HashArrow, HashLongArrow};
     match expr {
-        Expr::BinaryOp { op: HashArrow | HashLongArrow, right, .. } => {
-            if let Some(path) = constant(right).and_then(array_literals::parse) {
-                let item = |it: Option<String>| {
-                    Expr::value(it.map_or(ast::Value::Null, ast::Value::SingleQuotedString))
-                };
-                **right = array(path.into_iter().map(item).collect());
-            }
-        }
+        Expr::BinaryOp { op: HashArrow | HashLongArrow, right, .. } => expand_array(right),
         Expr::BinaryOp { left, op: op @ (AtArrow | ArrowAt), right }
             if is_json(left) || is_json(right) =>
         {
@@ -105,6 +98,16 @@ pub(super) fn rewrite_relation(factor: &mut TableFactor) {
         with_offset_alias: None,
         with_ordinality,
     };
+}
+
+/// Turns a constant such as `'{a,b}'` into `ARRAY['a', 'b']`.
+pub(super) fn expand_array(expr: &mut Expr) {
+    if let Some(items) = constant(expr).and_then(array_literals::parse) {
+        let item = |it: Option<String>| {
+            Expr::value(it.map_or(ast::Value::Null, ast::Value::SingleQuotedString))
+        };
+        *expr = array(items.into_iter().map(item).collect());
+    }
 }
 
 fn base_name(name: &str) -> Option<String> {

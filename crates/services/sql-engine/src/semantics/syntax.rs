@@ -162,6 +162,10 @@ impl VisitorMut for Rewriter {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
         if self.semantics != Semantics::V2 {
             json::rewrite(expr);
+            // DataFusion would cast the whole text to a list of one item.
+            if let Expr::Cast { expr: operand, data_type: DataType::Array(_), .. } = expr {
+                json::expand_array(operand);
+            }
         }
         ControlFlow::Continue(())
     }

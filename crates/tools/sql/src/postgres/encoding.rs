@@ -8,7 +8,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, String
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::ParamValues;
 use datafusion::logical_expr::LogicalPlan;
-use keld_sql_engine::SqlError;
+use keld_sql_engine::{SqlError, array_parameters, parse_array};
 use pgwire::api::Type;
 use pgwire::api::portal::{Format, Portal};
 use pgwire::api::results::FieldInfo;
@@ -77,11 +77,14 @@ pub(super) struct Parameter {
     declared: Option<Type>,
     /// The type that the query suggests.
     inferred: Option<DataType>,
+    /// The type of the items, if the query uses the parameter as an array.
+    item: Option<DataType>,
 }
 
 impl Parameter {
     pub(super) fn all(plan: &LogicalPlan, declared: &[u32]) -> Result<Vec<Self>, Failed> {
         let mut inferred = plan.get_parameter_types().map_err(SqlError::from)?;
+        let mut arrays = array_parameters(plan).map_err(SqlError::from)?;
         let numbers = inferred.keys().map(|name| name.strip_prefix('$')?.parse::<u16>().ok());
         let count = numbers
             .collect::<Option<Vec<_>>>()
@@ -93,6 +96,7 @@ impl Parameter {
                 .and_then(|oid| Type::from_oid(*oid))
                 .filter(|it| *it != Type::UNKNOWN),
             inferred: inferred.remove(&format!("${}", index + 1)).flatten(),
+            item: arrays.remove(&format!("${}", index + 1)),
         };
         Ok((0..count).map(parameter).collect())
     }
@@ -127,7 +131,11 @@ pub(super) fn parameter_values(
     let mut values = deserialize_parameters(&portal, &vec![None; given])?;
     if let ParamValues::List(values) = &mut values {
         for (index, (value, parameter)) in values.iter_mut().zip(parameters).enumerate() {
-            if let Some(wanted) =
+            if let (Some(item), Some(Some(text))) = (&parameter.item, value.value.try_as_str())
+                && let Some(array) = parse_array(text, item).map_err(SqlError::from)?
+            {
+                value.value = array;
+            } else if let Some(wanted) =
                 parameter.inferred.as_ref().filter(|it| is_literal(index) && !it.is_null())
             {
                 value.value = value.value.cast_to(wanted).map_err(SqlError::from)?;
