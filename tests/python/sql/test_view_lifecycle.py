@@ -1,6 +1,7 @@
 """Views after ordinary later events: added partitions, other values, restarts and bad definitions."""
 
 import stat
+import subprocess
 import time
 import unittest
 from pathlib import Path
@@ -12,6 +13,8 @@ from confluent_kafka.admin import (
     NewPartitions,
 )
 from support import (
+    BOOTSTRAP,
+    KELD,
     TIMEOUT_S,
     Server,
     admin,
@@ -32,6 +35,11 @@ from support import (
 
 def status(name: str) -> dict[str, object]:
     return next(view for view in objects("show views") if view["name"] == name)
+
+
+def health() -> str:
+    command = [KELD, "cluster", "health", "-b", BOOTSTRAP, "--json"]
+    return subprocess.run(command, capture_output=True, text=True, check=False, timeout=TIMEOUT_S).stdout
 
 
 def config(topic: str, name: str) -> str:
@@ -126,12 +134,14 @@ class ViewLifecycle(unittest.TestCase):
         self.assertIn("view revenue is incomplete", warnings("wait for doubled; select * from doubled"))
         eventually("the count", lambda: status("revenue")["bad_records"] == 1)
         self.assertEqual(status("revenue")["state"], "incomplete")
+        self.assertIn("SQL view revenue is incomplete", health())
 
         self.server.process.terminate()
         # Closing its standard input first would make it exit without handing over its views.
         self.server.process.wait(TIMEOUT_S)
         self.server.process.communicate()
         self.assertIn("no `keld sql --serve` process runs it", warnings("select * from revenue"))
+        self.assertIn("SQL view revenue is out of date", health())
         self.server.start()
         self.assertEqual(
             eventually("the view", lambda: status("revenue")["servers"] and status("revenue"))["bad_records"], 1

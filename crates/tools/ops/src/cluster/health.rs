@@ -18,6 +18,7 @@ mod registry;
 mod snapshot_checks;
 mod storage;
 mod tiering;
+mod views;
 
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use keld_client::Admin;
 
 use super::check_timeout::in_time;
 use super::finding::{Area, Finding};
-use super::{balance, certificates, dead_letters, links, registry, tiering};
+use super::{balance, certificates, dead_letters, links, registry, tiering, views};
 use crate::cluster::state_snapshot::ClusterSnapshot;
 
 type Source<'a> = (Area, BoxFuture<'a, Vec<Finding>>);
@@ -25,6 +25,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Find
         source(Area::Balance, balance::check(admin, snapshot)),
         source(Area::Certificates, certificates::check(admin, snapshot)),
         source(Area::DeadLetters, dead_letters::of_share_groups(admin, snapshot)),
+        source(Area::Groups, views::check(admin, snapshot)),
         source(Area::Links, links::check(admin)),
         source(Area::Registry, registry::check(admin, snapshot)),
         source(Area::Tiering, tiering::check(admin, snapshot)),

@@ -1,0 +1,117 @@
+//! The health check of SQL streams and materialized views, from the topics that `keld-sql` writes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use keld_client::{Admin, ClientError, SharedLog};
+use keld_types::{PartitionIndex, TopicName, TopicPartition};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::finding::{Finding, Level};
+use super::lag::printable;
+use crate::cluster::state_snapshot::ClusterSnapshot;
+
+const DEFINITIONS_TOPIC: &str = "_keld_sql";
+
+/// Its keys are `<application>/<server>`.
+const STATUS_TOPIC: &str = "_keld_sql_status";
+
+/// A status that is older than this is from a server that has stopped. `SHOW VIEWS` has the same limit.
+const EXPIRY_MS: i64 = 30_000;
+
+#[derive(Deserialize)]
+struct Definition {
+    view: Option<View>,
+}
+
+#[derive(Deserialize)]
+struct View {
+    application: String,
+    is_dropped: bool,
+}
+
+/// One server's part of a view.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    written_ms: i64,
+    error: Option<String>,
+    late: u64,
+    bad_records: u64,
+}
+
+/// Reports at most one finding for each view. The check of consumer lag covers a slow view.
+pub(super) async fn check(admin: &Admin, snapshot: &ClusterSnapshot) -> Vec<Finding> {
+    let read = async {
+        let definitions = latest::<Definition>(admin, snapshot, DEFINITIONS_TOPIC).await?;
+        Ok::<_, ClientError>((definitions, latest::<Status>(admin, snapshot, STATUS_TOPIC).await?))
+    };
+    let (definitions, statuses) = match read.await {
+        Ok(both) => both,
+        Err(error) => {
+            let remedy =
+                format!("run the check with Read on {DEFINITIONS_TOPIC} and {STATUS_TOPIC}");
+            let what = format!("cannot check the SQL views: {error}");
+            return vec![Finding::new(Level::Note, what, remedy)];
+        }
+    };
+
+    let now_ms = admin.client().env().clock.wall_ms();
+    let findings = definitions.into_iter().filter_map(|(name, definition)| {
+        let prefix = format!("{}/", definition.view.filter(|it| !it.is_dropped)?.application);
+        let own = statuses.iter().filter(|(key, _)| key.starts_with(&prefix));
+        let own: Vec<&Status> = own.map(|(_, status)| status).collect();
+        let (problem, remedy) = diagnose(&own, now_ms)?;
+        Some(Finding::new(Level::Warning, printable(&format!("SQL view {name} {problem}")), remedy))
+    });
+    findings.collect()
+}
+
+/// The problem of a view with these statuses, and its remedy.
+fn diagnose(statuses: &[&Status], now_ms: i64) -> Option<(String, &'static str)> {
+    let mut live =
+        statuses.iter().filter(|it| now_ms.saturating_sub(it.written_ms) < EXPIRY_MS).peekable();
+    if live.peek().is_none() {
+        return Some(("is out of date: no server runs it".to_owned(), "start `keld sql --serve`"));
+    }
+    if let Some(error) = live.find_map(|it| it.error.as_ref()) {
+        return Some((format!("has failed: {error}"), "`keld sql 'show views'` shows its state"));
+    }
+
+    statuses.iter().any(|it| it.late > 0 || it.bad_records > 0).then(|| {
+        (
+            "is incomplete: it has left out bad or late records".to_owned(),
+            "`keld sql 'show views'` counts them; fix the cause, then create the view again",
+        )
+    })
+}
+
+/// The latest valid value of each key in a compacted topic of one partition, which need not exist.
+async fn latest<T: DeserializeOwned>(
+    admin: &Admin,
+    snapshot: &ClusterSnapshot,
+    topic: &str,
+) -> Result<BTreeMap<String, T>, ClientError> {
+    let mut values = BTreeMap::new();
+    let topic = TopicName::new(topic);
+    if !snapshot.topics.contains_key(&topic) {
+        return Ok(values);
+    }
+
+    let log = SharedLog::new(admin.client(), TopicPartition::new(topic, PartitionIndex::new(0)));
+    let mut next = log.start().await?;
+    let end = log.end().await?;
+    while next < end {
+        let read = log.read(next, Duration::ZERO).await?;
+        for record in read.records {
+            let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
+            match record.value.and_then(|json| serde_json::from_slice(&json).ok()) {
+                Some(value) => values.insert(key, value),
+                None => values.remove(&key),
+            };
+        }
+        next = read.next;
+    }
+    Ok(values)
+}
