@@ -1,4 +1,4 @@
-"""Views with row_number() and ordered aggregates, against the same queries run once."""
+"""Views with row_number(), ordered aggregates and joins of topics, against the same queries run once."""
 
 import unittest
 
@@ -77,3 +77,13 @@ class ViewOperators(unittest.TestCase):
         )
         window = "select median(price) from tumble(parcels, _time, interval '1 minute') group by window_start"
         self.assertIn("median in a stream", error(f"create stream refused as {window}"))
+
+    def test_joins_of_two_topics_equal_their_queries(self):
+        self.check(
+            "offers",
+            {
+                "close": """select a.id, b.id other from offers a join offers b
+                    on a._key = b._key and b.id between a.id + 1 and a.id + 20""",
+                "matched": "select a.id, b.shop from offers a left join offers b on a.price = b.id",
+            },
+        )

@@ -120,7 +120,7 @@ class Streams(unittest.TestCase):
             ("materialized view", "select first_value(n) from t", "with ORDER BY"),
             ("materialized view", "select n from t where n in (select n from t)", "subquery"),
             ("materialized view", "select n from t where _time > now()", "now()"),
-            ("materialized view", "select a.n from t a join t b on a.n = b.n", "join of two topics"),
+            ("stream", "select a.n from t a join t b on a.n = b.n", "this join in a stream"),
             ("materialized view", "select a.n from t a full join latest(t) b on a.n = b.n", "FULL JOIN"),
             ("materialized view", "select a.n from t a, latest(t) b", "join without an ="),
             ("materialized view", "select n from t except select n from t", "EXCEPT"),

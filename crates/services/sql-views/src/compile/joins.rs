@@ -82,11 +82,6 @@ impl<'t> Compiler<'t, '_> {
         is_outer: bool,
     ) -> Result<Flow<'t>> {
         let (left_flow, right_flow) = (self.input(left.plan)?, self.input(right.plan)?);
-        if !left_flow.is_updating && !right_flow.is_updating {
-            return Err(unsupported("a join of two topics").with_hint(
-                "join with latest(topic) or with a materialized view, or use Flink for stream-stream joins",
-            ));
-        }
         if !left_flow.is_updating || !right_flow.is_updating {
             self.notices.push(
                 "the join stores every record of its input, so its state grows without a bound. \
@@ -126,7 +121,7 @@ impl<'t> Compiler<'t, '_> {
         let (source, steps) = self.lookup_source(right.plan)?.ok_or_else(|| {
             unsupported("this join in a stream").with_hint(
                 "a stream joins a topic with latest(topic) or with a materialized view, with INNER or \
-                 LEFT JOIN. Use Flink for stream-stream joins",
+                 LEFT JOIN. A materialized view can join two topics",
             )
         })?;
         let table = LookupTable {

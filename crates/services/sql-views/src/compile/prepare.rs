@@ -17,7 +17,7 @@ use keld_sql_engine::{ErrorKind, Result, SqlError};
 /// The error for an operator that views lack.
 pub(super) fn unsupported(what: &str) -> SqlError {
     ErrorKind::Unsupported.error(format!("a view cannot use {what}")).with_hint(
-        "views support filters, projections, unnest, UNION ALL, joins with latest(), grouped \
+        "views support filters, projections, unnest, UNION ALL, joins on =, grouped \
          aggregates, row_number(), TUMBLE and HOP. Apply the rest when you query the view, or use Flink",
     )
 }

@@ -129,7 +129,7 @@ fn views_continue_after_later_events() {
 }
 
 #[test]
-fn top_rows_and_ordered_aggregates_equal_their_queries() {
+fn top_rows_aggregates_and_joins_equal_their_queries() {
     run(&keld(), &["test_view_operators"], &[]);
 }
 
