@@ -82,6 +82,13 @@ class Postgres(unittest.TestCase):
                 self.assertEqual(found, [(3, decimal.Decimal("3.50"), at, at.date(), ["a"], True, None, at - NEW_YEAR)])
         self.assertEqual(self.connection.execute("select %s, %s", ["a", 1]).fetchall(), [("a", 1)])
 
+    def test_psql_lists_materialized_views(self):
+        self.connection.execute("create materialized view names as select distinct name from sales")
+        self.addCleanup(self.connection.execute, "drop materialized view names")
+        self.assertEqual(self.psql(r"\dm").split("|")[1:3], ["names", "materialized view"])
+        self.assertEqual(len(self.psql(r"\dm+").splitlines()), 1)
+        self.assertIn("name|text", self.psql(r"\d+ names"))
+
     def test_arrays_in_their_text_form(self):
         for condition, array, count in [
             ("name = any(%s)", ["n1", "n2", "a,b"], 2),

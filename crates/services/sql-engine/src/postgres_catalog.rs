@@ -22,6 +22,9 @@ use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catal
 
 mod information_schema;
 
+/// The condition of psql's `\dm`.
+pub(crate) const LISTS_MATERIALIZED_VIEWS: &str = "c.relkind IN ('m','')";
+
 /// The number of topics that are sampled at a time to list their columns.
 const SAMPLES_IN_FLIGHT: usize = 8;
 
@@ -110,6 +113,11 @@ pub(crate) fn update_settings(context: &SessionContext, settings: Settings) {
 
 /// The tables that the catalog query `text` can see. Topics are sampled only if it lists columns.
 pub(crate) async fn tables(context: &StatementContext, text: &str) -> Result<Tables> {
+    let mut listed = catalog::list(context).await?;
+    if text.contains(LISTS_MATERIALIZED_VIEWS) {
+        listed.retain(|_, kind| *kind == "materialized view");
+    }
+
     let text = text.to_lowercase();
     let lists_columns = text.contains("pg_attribute") || text.contains("columns");
     let describe = |name: String| async move {
@@ -128,7 +136,7 @@ pub(crate) async fn tables(context: &StatementContext, text: &str) -> Result<Tab
         };
         Ok((name, Arc::new(table)))
     };
-    let names = catalog::list(context).await?.into_keys();
+    let names = listed.into_keys();
     let tables: Vec<Result<_>> =
         stream::iter(names).map(describe).buffered(SAMPLES_IN_FLIGHT).collect().await;
     tables.into_iter().collect()

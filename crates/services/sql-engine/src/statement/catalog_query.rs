@@ -10,6 +10,7 @@ use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 
 use super::script::{Source, parse_generated};
 use crate::name::SCHEMA;
+use crate::postgres_catalog::LISTS_MATERIALIZED_VIEWS;
 use crate::semantics::syntax::call;
 use crate::{ErrorKind, Result};
 
@@ -49,7 +50,12 @@ pub(super) fn is_named(tokens: &[TokenWithSpan]) -> bool {
 }
 
 pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
-    let text = with_search_path(source);
+    let mut text = with_search_path(source);
+    // The catalog lists every relation as a table, so this query sees only the materialized views.
+    if text.contains(LISTS_MATERIALIZED_VIEWS) {
+        text = text.replace(LISTS_MATERIALIZED_VIEWS, "c.relkind = 'r'");
+        text = text.replace("'r' THEN 'table'", "'r' THEN 'materialized view'");
+    }
     let statement = PARSER.parse(&text)?.pop();
     let mut statement = statement.ok_or_else(|| ErrorKind::Syntax.error("expected one query"))?;
     let replaced = ast::visit_expressions_mut(&mut statement, |expr| {
