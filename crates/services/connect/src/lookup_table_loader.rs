@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
-use keld_pipes::{Item, LookupTables, Payload, Pipe, RegisteredSchema};
+use keld_pipes::{Item, LookupTables, MatchCounts, Payload, Pipe, RegisteredSchema};
 use keld_record::{Header, RecordError};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
@@ -37,6 +37,7 @@ pub(crate) struct Lookups {
     pipe: Arc<Pipe>,
     latest: RwLock<LookupTables>,
     is_read: watch::Sender<bool>,
+    matches: Arc<MatchCounts>,
 }
 
 /// The ID and partitions of each topic that `enrich` transforms read. A changed ID reveals a
@@ -53,12 +54,13 @@ struct LoadedLookups {
 }
 
 impl Lookups {
-    pub(crate) fn new(pipe: &Arc<Pipe>) -> Self {
+    pub(crate) fn new(pipe: &Arc<Pipe>, matches: &Arc<MatchCounts>) -> Self {
         let is_asked = pipe.lookup_topics().next().or(pipe.subject()).is_some();
         Self {
             pipe: Arc::clone(pipe),
             latest: RwLock::new(pipe.latest()),
             is_read: watch::Sender::new(!is_asked),
+            matches: Arc::clone(matches),
         }
     }
 
@@ -75,7 +77,8 @@ impl Lookups {
     /// the dead-letter record.
     pub(crate) fn carry(&self, item: &mut Item) -> Result<bool, (String, String)> {
         let latest = self.latest.read().unwrap_or_else(PoisonError::into_inner);
-        self.pipe.carry(item, &latest).map_err(|it| (it.stage, it.error.to_string()))
+        let carried = self.pipe.carry_counted(item, &latest, &self.matches);
+        carried.map_err(|it| (it.stage, it.error.to_string()))
     }
 
     /// Keeps the lookup tables of the `enrich` transforms and the schema of the `convert` transform

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use keld_client::{Client, ClientError, Producer, ProducerConfig, ProducerRecord};
 use keld_env::{Clock, Monotonic};
-use keld_pipes::{Counts, Pipe, Status, TOPIC};
+use keld_pipes::{Counts, MatchCounts, Pipe, Status, TOPIC};
 use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName};
 use tokio::sync::Notify;
@@ -46,6 +46,8 @@ pub(crate) struct StatusReporter {
     /// A warning that the pipe's status shows in its `reason` field while the pipe is running.
     /// Empty if there is none.
     warning: Mutex<String>,
+    /// Whether each `mask` and `remove` has hidden anything. It outlasts restarts after a failure.
+    pub(crate) matches: Arc<MatchCounts>,
     /// Wakes the task that publishes pipe statuses when this pipe's status changes.
     news: Arc<Notify>,
 }
@@ -125,8 +127,10 @@ impl StatusReporter {
         news: &Arc<Notify>,
         pipe: Option<Arc<Pipe>>,
     ) -> Arc<Self> {
+        let matches = pipe.as_ref().map(|pipe| MatchCounts::new(&pipe.steps));
         Arc::new(Self {
             clock: Arc::clone(clock),
+            matches: Arc::new(matches.unwrap_or_default()),
             pipe,
             status: Mutex::new(Status { since_ms: clock.wall_ms(), ..Status::default() }),
             progress: Mutex::default(),
@@ -155,6 +159,11 @@ impl StatusReporter {
             status.reason.clone_from(&self.warning.lock().unwrap_or_else(PoisonError::into_inner));
         }
         if let Some(pipe) = &self.pipe {
+            if status.state == "running" {
+                let mut warnings = self.matches.warnings(&pipe.steps);
+                warnings.extend((!status.reason.is_empty()).then_some(status.reason));
+                status.reason = warnings.join("; ");
+            }
             status.reason = pipe.redact(&status.reason);
         }
         status

@@ -112,7 +112,7 @@ async fn once(job: &PipeContext) -> Option<String> {
         Err(reason) => return Some(reason),
     };
     let job = &PipeContext { pipe, ..job.clone() };
-    let lookups = Arc::new(Lookups::new(&job.pipe));
+    let lookups = Arc::new(Lookups::new(&job.pipe, &job.report.matches));
     tokio::select! {
         biased;
         Err(reason) = lookups.keep(&job.place.client) => Some(reason),

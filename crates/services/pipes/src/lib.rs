@@ -56,5 +56,5 @@ pub use pipe_owner::{OWNER_SETTING, Owner, Ownership, Requester};
 pub use pipe_record::{DecimalMark, Item, Payload, lossless_text};
 pub use schema_serializer::RegisteredSchema;
 pub use stored_pipes::{Change, Counts, PipeDefinition, Record, Refused, State, Status, TOPIC};
-pub use transform::Transform;
+pub use transform::{MatchCounts, Transform};
 pub use url_redaction::HIDDEN;

@@ -30,7 +30,7 @@ use crate::event_priority_class::{Class, Classes};
 use crate::lookup_tables::LookupTables;
 use crate::pipe_owner::OWNER_SETTING;
 use crate::pipe_record::{Item, Payload};
-use crate::transform::{Transform, steps};
+use crate::transform::{MatchCounts, Transform, steps};
 use crate::url_redaction::{HIDDEN, is_url, redact};
 
 /// A source or sink type: its name and the settings that it accepts.
@@ -388,16 +388,30 @@ impl Pipe {
 
     /// Applies all of the pipe's transforms to `item`. Returns false if the item is filtered out.
     pub fn carry(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, StageError> {
+        self.carry_counted(item, latest, &MatchCounts::default())
+    }
+
+    /// Like [`Self::carry`], and records in `matches` whether each `mask` and `remove` hid anything.
+    pub fn carry_counted(
+        &self,
+        item: &mut Item,
+        latest: &LookupTables,
+        matches: &MatchCounts,
+    ) -> Result<bool, StageError> {
         if let Some(reason) = item.parse_error.take() {
             let error = RecordError::Unparsed(reason);
             return Err(StageError { stage: "source".to_owned(), error });
         }
         // A tombstone must reach the target topic, or its key would never be deleted there.
         let keeps_value = item.value == Payload::Nothing && self.target_topic().is_some();
-        for (number, step) in (1..).zip(&self.steps) {
-            let failed = |error| StageError { stage: format!("step.{number}"), error };
-            let is_skipped = keeps_value && step.changes_value();
-            if !is_skipped && !step.apply(item, latest).map_err(failed)? {
+        for (index, step) in self.steps.iter().enumerate() {
+            let failed = |error| StageError { stage: format!("step.{}", index + 1), error };
+            if keeps_value && step.changes_value() {
+                continue;
+            }
+            if step.is_protective() {
+                matches.record(index, step.hide(item).map_err(failed)?);
+            } else if !step.apply(item, latest).map_err(failed)? {
                 return Ok(false);
             }
         }

@@ -18,6 +18,7 @@
 //! Conditions have the syntax of `keld consume --where`.
 
 mod mask;
+mod match_counts;
 mod words;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use self::mask::Mask;
+pub use self::match_counts::MatchCounts;
 use self::words::{first_word, words};
 use crate::did_you_mean::did_you_mean;
 use crate::error::{ConfigError, InvalidTransform, RecordError};
@@ -232,6 +234,23 @@ impl Transform {
         }
     }
 
+    /// Applies a `mask` or `remove` transform. Returns whether it changed the item.
+    pub(crate) fn hide(&self, item: &mut Item) -> Result<bool, RecordError> {
+        match &self.action {
+            Action::Mask(mask) => Ok(mask.apply(item.json()?)),
+            Action::Remove(paths) => {
+                let value = item.json()?;
+                let mut is_found = false;
+                for path in paths {
+                    is_found |= path.change(value, &mut |_| {});
+                    path.remove(value);
+                }
+                Ok(is_found)
+            }
+            _ => Ok(false),
+        }
+    }
+
     /// Applies the transform. Returns false if the item is filtered out.
     pub fn apply(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, RecordError> {
         let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
@@ -251,13 +270,9 @@ impl Transform {
                 }
                 *value = projected;
             }
-            Action::Remove(paths) => {
-                let value = item.json()?;
-                for path in paths {
-                    path.remove(value);
-                }
+            Action::Remove(_) | Action::Mask(_) => {
+                self.hide(item)?;
             }
-            Action::Mask(mask) => mask.apply(item.json()?),
             Action::Compute { path, expression } => {
                 item.json()?;
                 let result = expression.evaluate(item).map_err(RecordError::Compute)?;

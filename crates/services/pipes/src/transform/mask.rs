@@ -93,14 +93,21 @@ impl Mask {
         }
     }
 
-    pub(super) fn apply(&self, event: &mut Value) {
+    /// Masks the field. Returns whether a character was hidden.
+    pub(super) fn apply(&self, event: &mut Value) -> bool {
+        let mut is_changed = false;
+        let mut mask = |text: &str| {
+            let hidden = self.mask(text);
+            is_changed |= hidden != text;
+            hidden
+        };
         let is_found = self.path.change(event, &mut |value| match value {
             Value::Null => {}
-            Value::String(text) => *text = self.mask(text),
-            other => *other = self.mask(&other.to_string()).into(),
+            Value::String(text) => *text = mask(text),
+            other => *other = mask(&other.to_string()).into(),
         });
         if is_found {
-            return;
+            return is_changed;
         }
 
         // A line that is not valid JSON is kept whole, as the value or the event's message.
@@ -108,10 +115,11 @@ impl Mask {
         if let (Some(field), Some(Value::String(text))) = (&self.in_text, line) {
             let mask_value = |found: &Captures<'_>| {
                 let (_, [name, value]) = found.extract();
-                format!("{name}{}", self.mask(value))
+                format!("{name}{}", mask(value))
             };
             *text = field.replace_all(text, mask_value).into_owned();
         }
+        is_changed
     }
 
     fn mask(&self, text: &str) -> String {

@@ -25,6 +25,7 @@ mod schema_encoding;
 mod sinks;
 mod stalls;
 mod topic_to_topic;
+mod unmatched_masks;
 
 use crate::console::http;
 use crate::dashboards::scrape;
