@@ -29,6 +29,7 @@ mod preview;
 mod rest;
 mod schema_decoding;
 mod sink_positions;
+mod sink_progress;
 mod sink_runner;
 mod sinks;
 mod source_offsets;

@@ -23,7 +23,7 @@ use keld_pipes::change_event::SnapshotMark;
 use keld_pipes::postgres::{literal, quoted};
 use keld_pipes::postgres_upsert::{CREATE_MOVED_ROWS, CREATE_STALE_ROWS, TargetTable, new_table};
 use keld_pipes::{Item, Kind, PipeDirection, Setting, SettingType};
-use keld_types::{Offset, TopicName, TopicPartition};
+use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
 use self::bisection::{Deferral, FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION, insert};
@@ -33,9 +33,11 @@ use self::target::CachedTarget;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
+use crate::pipe_context::group_id;
 use crate::postgres::{PgConfig, PgConnection, config, sqlstate};
 use crate::schema_decoding::Decoding;
 use crate::sink_positions::{noted_position, position_note};
+use crate::sink_progress::TopicEnds;
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -113,6 +115,7 @@ struct PostgresSink {
     env: Env,
     client: keld_client::Client,
     pipe: String,
+    group: GroupId,
     config: PgConfig,
     table: String,
     from: Vec<String>,
@@ -137,6 +140,8 @@ struct PostgresSink {
     written: BTreeMap<TopicPartition, i64>,
     /// When the sink last wrote rows of an incomplete snapshot, or its last row, for each topic.
     snapshot_rows_at: BTreeMap<TopicName, Monotonic>,
+    /// For each topic, the ID of its newest complete snapshot, and offsets that follow all its rows.
+    snapshot_ends: BTreeMap<TopicName, (i64, TopicEnds)>,
     /// When the next review of the database is due.
     review_at: Monotonic,
     /// Why a copy differed from its source at the last review.
@@ -149,6 +154,7 @@ fn open(ctx: SinkContext) -> SinkFuture {
         env: ctx.place.env.clone(),
         client: ctx.place.client.clone(),
         pipe: ctx.pipe.name.clone(),
+        group: group_id(&ctx.pipe),
         config,
         table: ctx.options.text("table").to_owned(),
         from: match &ctx.pipe.way {
@@ -168,6 +174,7 @@ fn open(ctx: SinkContext) -> SinkFuture {
         targets: BTreeMap::new(),
         written: BTreeMap::new(),
         snapshot_rows_at: BTreeMap::new(),
+        snapshot_ends: BTreeMap::new(),
         review_at: Monotonic::default(),
         difference: None,
     };
@@ -398,7 +405,8 @@ impl PostgresSink {
                 // The snapshot cannot continue until the rows that it replaces are gone.
                 let collides =
                     blocked.as_ref().is_some_and(|(_, it)| sqlstate(it) == UNIQUE_VIOLATION);
-                copy.state.is_complete |= collides && deferral.deletes_stale_rows;
+                copy.state.is_blocked |= collides && deferral.deletes_stale_rows;
+                copy.state.is_complete |= copy.state.is_blocked;
                 copy.save(connection).await?;
             }
 

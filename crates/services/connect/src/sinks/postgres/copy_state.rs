@@ -23,8 +23,11 @@ pub(super) struct CopyState {
     key: Vec<String>,
     /// The ID of the newest repeated snapshot, or 0.
     pub(super) snapshot: i64,
-    /// Whether the rows that this snapshot has not written so far count as deleted.
+    /// Whether a partition has delivered the end of this snapshot, or `is_blocked` is set.
     pub(super) is_complete: bool,
+    /// Whether a row of this snapshot collided with a stale row. Stale rows are then deleted without
+    /// waiting for the other partitions.
+    pub(super) is_blocked: bool,
     /// Whether the copy has ever used `keld_stale_rows`.
     pub(super) has_marks: bool,
 }
@@ -111,6 +114,7 @@ impl LockedCopy {
         let is_new = newest > self.state.snapshot;
         if is_new {
             (self.state.snapshot, self.state.is_complete) = (newest, false);
+            self.state.is_blocked = false;
         }
         let id = self.state.snapshot;
         self.state.is_complete |= id > 0 && marks.iter().any(|it| it.id == id && it.is_complete);

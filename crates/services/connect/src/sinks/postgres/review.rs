@@ -3,19 +3,21 @@
 
 use std::time::Duration;
 
+use keld_client::ClientError;
 use keld_pipes::postgres::literal;
-use keld_types::{Offset, TopicName};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::PostgresSink;
 use super::copy_state::{CopyState, LockedCopy, foreign_keys};
 use crate::connector_traits::Review;
 use crate::postgres::PgConnection;
+use crate::sink_progress::TopicEnds;
 
 /// How often the sink checks a database in which no stale rows wait.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long after the last row of a snapshot the sink reports the rows that it lacked. Other
-/// partitions may have had more.
+/// How long after the last row of a snapshot the sink reports the rows that it lacked. After a
+/// collision, a snapshot counts as complete while its rows still arrive.
 const SNAPSHOT_GRACE: Duration = Duration::from_secs(3);
 
 impl PostgresSink {
@@ -33,10 +35,12 @@ impl PostgresSink {
         let mut differences = Vec::new();
         self.review_at = self.env.clock.monotonic() + INTERVAL;
         for [topic, .., state] in &rows {
-            let has_marks = serde_json::from_str(state).is_ok_and(|it: CopyState| it.has_marks);
+            let state: CopyState = serde_json::from_str(state).unwrap_or_default();
             let topic = TopicName::new(topic.as_str());
-            if has_marks && self.written.keys().any(|partition| partition.topic == topic) {
-                let difference = self.sweep(connection, &topic).await;
+            if state.has_marks && self.written.keys().any(|partition| partition.topic == topic) {
+                let ended = self.ended_snapshot(&topic, &state, &rows).await;
+                let ended = ended.map_err(|error| error.to_string())?;
+                let difference = self.sweep(connection, &topic, ended).await;
                 differences.extend(difference.map_err(|error| self.explain(&topic, error))?);
             }
         }
@@ -59,11 +63,41 @@ impl PostgresSink {
         Ok(review)
     }
 
+    /// Returns the ID of the topic's newest snapshot, if the rows of all partitions are written.
+    /// `rows` are those of `keld_offsets`.
+    async fn ended_snapshot(
+        &mut self,
+        topic: &TopicName,
+        state: &CopyState,
+        rows: &[[String; 5]],
+    ) -> Result<Option<i64>, ClientError> {
+        if !state.is_complete {
+            return Ok(None);
+        }
+        // The source wrote all rows before or with the record that ends the snapshot.
+        if self.snapshot_ends.get(topic).is_none_or(|(id, _)| *id != state.snapshot) {
+            let ends = TopicEnds::of(&self.client, topic).await?;
+            self.snapshot_ends.insert(topic.clone(), (state.snapshot, ends));
+        }
+
+        let topic_id = self.topics.get(topic).map(|(id, _)| id);
+        let stored = rows.iter().filter(|[_, _, id, ..]| Some(id) == topic_id);
+        let stored = stored.filter_map(|[_, index, _, next, _]| {
+            let index = PartitionIndex::new(index.parse().ok()?);
+            Some((TopicPartition::new(topic.clone(), index), Offset::new(next.parse().ok()?)))
+        });
+        let stored = stored.collect();
+        let Some((id, ends)) = self.snapshot_ends.get_mut(topic) else { return Ok(None) };
+        Ok(ends.are_reached(&self.client, &self.group, stored).await?.then_some(*id))
+    }
+
     /// Deletes the stale rows of a topic's table that may be deleted. Returns why others stay.
+    /// `ended` is the result of [`Self::ended_snapshot`].
     async fn sweep(
         &mut self,
         connection: &mut PgConnection,
         topic: &TopicName,
+        ended: Option<i64>,
     ) -> Result<Option<String>, String> {
         self.create_stale_rows(connection).await?;
         let marks = format!("keld_stale_rows WHERE owner = {}", literal(&self.owner_of(topic)));
@@ -79,7 +113,8 @@ impl PostgresSink {
 
         connection.rows("BEGIN").await?;
         let copy = LockedCopy::lock(connection, (&self.pipe, topic.as_str()), oid, &[]).await?;
-        let is_complete = copy.as_ref().is_some_and(|copy| copy.state.is_complete);
+        let state = copy.as_ref().map(|copy| &copy.state);
+        let is_complete = state.is_some_and(|it| it.is_blocked || ended == Some(it.snapshot));
         target.referrers = copy.map(|copy| copy.referrers).unwrap_or_default();
         let sweep = match is_complete && self.deletes_stale_rows(topic) {
             true => target.end_snapshot(&foreign_keys(connection, oid, "true").await?),

@@ -1,0 +1,73 @@
+//! Tells whether a sink has processed the records that a topic had at an earlier time.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, Client, ClientError, SharedLog};
+use keld_types::{GroupId, Offset, TopicName, TopicPartition};
+
+/// The fetch size with which to look for an unprocessed record. One batch is enough.
+const PROBE_BYTES: i32 = 16 << 10;
+
+/// The end offsets that a topic's partitions had at one time, without those that a sink has reached.
+#[derive(Debug)]
+pub(crate) struct TopicEnds(BTreeMap<TopicPartition, Offset>);
+
+impl TopicEnds {
+    /// The current end offsets of `topic`.
+    pub(crate) async fn of(client: &Client, topic: &TopicName) -> Result<Self, ClientError> {
+        client.refresh_topics([topic.clone()], false).await?;
+        let known = client.topic(topic, false).await?;
+        let indexes: Vec<_> = known.partitions.iter().map(|it| it.index).collect();
+
+        let mut ends = BTreeMap::new();
+        for index in indexes {
+            let partition = TopicPartition::new(topic.clone(), index);
+            let end = SharedLog::sharing(client, partition.clone(), PROBE_BYTES).end().await?;
+            ends.insert(partition, end);
+        }
+        Ok(Self(ends))
+    }
+
+    /// Whether the sink with the consumer group `group` has processed every record before these
+    /// offsets. `stored` has the offsets that its destination is known to have reached.
+    pub(crate) async fn are_reached(
+        &mut self,
+        client: &Client,
+        group: &GroupId,
+        mut stored: BTreeMap<TopicPartition, Offset>,
+    ) -> Result<bool, ClientError> {
+        if self.0.is_empty() {
+            return Ok(true);
+        }
+        let committed = Admin::new(client.clone()).list_group_offsets(group, None).await?;
+        for (partition, commit) in committed {
+            let Ok(commit) = commit else { continue };
+            let next = stored.entry(partition).or_insert(commit.offset);
+            *next = commit.offset.max(*next);
+        }
+
+        while let Some((partition, end)) = self.0.first_key_value() {
+            let log = SharedLog::sharing(client, partition.clone(), PROBE_BYTES);
+            let next = stored.get(partition).copied().unwrap_or(Offset::ZERO);
+            if next < *end && has_records(&log, next, *end).await? {
+                return Ok(false);
+            }
+            self.0.pop_first();
+        }
+        Ok(true)
+    }
+}
+
+/// Whether the offsets from `next` to `end` may hold more than transaction markers and aborted
+/// records. An open transaction counts as records.
+async fn has_records(log: &SharedLog, next: Offset, end: Offset) -> Result<bool, ClientError> {
+    let mut next = next.max(log.start().await?);
+    while next < end {
+        let read = log.stored_batches(next).await?;
+        if !read.batches.is_empty() || read.next == next {
+            return Ok(true);
+        }
+        next = read.next;
+    }
+    Ok(false)
+}
