@@ -14,6 +14,7 @@
 mod config_store;
 mod connector_traits;
 mod connector_types;
+pub mod copy_admin;
 mod dead_letters;
 mod fair_queue;
 mod grpc;

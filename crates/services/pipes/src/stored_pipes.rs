@@ -3,6 +3,7 @@
 //! | key | value |
 //! |---|---|
 //! | `pipe/NAME` | the pipe's `settings`, `paused`, `stopped` if it is true, and its `keld.owner` |
+//! | `resync/NAME/TOPIC` | the ID of the newest request to read the table of that topic again |
 //! | `classes` | the `settings` of the event classes |
 //! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts` |
 //!
@@ -33,6 +34,8 @@ pub struct State {
     pub stopped: BTreeSet<String>,
     /// The owners of pipes, by pipe name. A pipe without an entry runs with the node's permissions.
     pub owners: BTreeMap<String, Ownership>,
+    /// The ID of the newest request to read a captured table again, by pipe name and topic.
+    pub resyncs: BTreeMap<(String, String), i64>,
     /// The event classes.
     pub classes: Classes,
     /// The reported statuses, by pipe name and node.
@@ -104,6 +107,15 @@ pub enum Change {
     Resume(String),
     /// Deletes the named pipe.
     Delete(String),
+    /// Asks a `postgres` source to read one table again.
+    Resync {
+        /// The source's name.
+        pipe: String,
+        /// The topic of the table's changes.
+        topic: String,
+        /// The request's ID, which must exceed those of the table's earlier requests.
+        id: i64,
+    },
     /// Replaces the settings of the event classes.
     Classes(BTreeMap<String, String>),
 }
@@ -213,6 +225,10 @@ fn status_key(pipe: &str, node: &str) -> Vec<u8> {
     format!("status/{pipe}/{node}").into_bytes()
 }
 
+fn resync_key(pipe: &str, topic: &str) -> Vec<u8> {
+    format!("resync/{pipe}/{topic}").into_bytes()
+}
+
 impl State {
     /// Applies a record of [`TOPIC`]. Fails if the record is unknown or malformed.
     pub fn apply(
@@ -255,6 +271,16 @@ impl State {
                 self.classes = Classes::parse(&decode::<ClassesRecord>(key, value)?.settings)?;
             }
             ("classes", None) => self.classes = Classes::default(),
+            ("resync", value) => {
+                let (pipe, topic) = name
+                    .split_once('/')
+                    .ok_or_else(|| UnreadableRecord::UnknownKey(key.to_owned()))?;
+                let at = (pipe.to_owned(), topic.to_owned());
+                match value {
+                    Some(value) => self.resyncs.insert(at, decode(key, value)?),
+                    None => self.resyncs.remove(&at),
+                };
+            }
             ("status", value) => {
                 let (pipe, node) = name
                     .split_once('/')
@@ -330,13 +356,22 @@ impl State {
             Change::Pause(name) => paused(name, true, false),
             Change::Stop(name) => paused(name, true, true),
             Change::Resume(name) => paused(name, false, false),
+            Change::Resync { pipe, topic, id } => {
+                declared(pipe)?;
+                let known = self.resyncs.get(&(pipe.clone(), topic.clone()));
+                let is_new = known.is_none_or(|known| known < id);
+                Ok(Vec::from_iter(is_new.then(|| (resync_key(pipe, topic), encode(id)))))
+            }
             Change::Delete(name) => {
                 declared(name)?;
                 let statuses = self.statuses.keys().filter(|(pipe, _)| pipe == name);
                 let statuses = statuses.map(|(pipe, node)| (status_key(pipe, node), None));
+                let resyncs = self.resyncs.keys().filter(|(pipe, _)| pipe == name);
+                let resyncs = resyncs.map(|(pipe, topic)| (resync_key(pipe, topic), None));
                 Ok([(format!("pipe/{name}").into_bytes(), None)]
                     .into_iter()
                     .chain(statuses)
+                    .chain(resyncs)
                     .collect())
             }
             Change::Classes(settings) => {

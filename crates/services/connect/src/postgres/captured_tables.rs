@@ -2,6 +2,8 @@
 //!
 //! Change events carry no types. The `postgres` and `table` sinks read them from here.
 
+use std::collections::BTreeMap;
+
 use keld_client::{Client, ClientError};
 use keld_pipes::postgres::Column;
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,34 @@ pub(crate) struct CapturedTable {
     /// Whether sinks should still wait for rows of that snapshot.
     #[serde(default)]
     pub(crate) is_snapshot_open: bool,
+    /// The source's response to the newest `keld pipe resync` of the table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) resync: Option<ResyncResponse>,
+}
+
+/// The response of a source to a request to read a table again.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct ResyncResponse {
+    /// The request's ID.
+    pub(crate) id: i64,
+    /// False if the pipe no longer captures the table.
+    pub(crate) is_accepted: bool,
+    /// The table's newest snapshot at that time. A later one fulfils the request.
+    pub(crate) after: i64,
+}
+
+/// Returns the tables that the source `pipe` has captured, by topic.
+pub(crate) async fn of_pipe(
+    client: &Client,
+    pipe: &str,
+) -> Result<BTreeMap<String, CapturedTable>, ClientError> {
+    let stored = match source_offsets::read(client, &format!("{pipe}/*/{KEY_PREFIX}")).await {
+        Err(error) if error.is_topic_denied() => return Err(error),
+        Err(ClientError::Topic { .. }) => BTreeMap::new(),
+        stored => stored?,
+    };
+    let tables = stored.into_iter();
+    Ok(tables.filter_map(|(topic, it)| Some((topic, serde_json::from_value(it).ok()?))).collect())
 }
 
 /// Returns the columns of the table whose changes go to `topic`, or none if no source has stored any.

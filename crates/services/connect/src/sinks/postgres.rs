@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 
 use self::bisection::{Deferral, FOREIGN_KEY_VIOLATION, UNIQUE_VIOLATION, insert};
 use self::copy_state::LockedCopy;
-pub(crate) use self::tables::check;
+pub(crate) use self::tables::{check, find_table, table_name};
 use self::target::CachedTarget;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,

@@ -16,6 +16,7 @@ mod migrations;
 pub(crate) mod preflight;
 mod privileges;
 mod publications;
+mod resync_requests;
 mod slot;
 mod snapshot;
 mod stream;
@@ -24,16 +25,19 @@ mod system_catalogs;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use keld_client::Client;
 use keld_pipes::postgres::PgOutputDecoder;
 use keld_pipes::{Item, Kind, Options, Setting, SettingType};
 
-use self::checkpoint::{Checkpoint, SlotClaim, WalPosition};
+use self::checkpoint::{Checkpoint, SlotClaim, StoredState, WalPosition};
 use self::publications::Publications;
 use self::slot::{OwnerLabel, Slot, SlotSnapshot};
 use self::snapshot::SnapshotReader;
 use self::stream::StreamEnd;
+use crate::config_store::PipeStore;
 use crate::connector_traits::{Source, SourceContext, SourceFuture};
 use crate::postgres::{PgConfig, PgConnection, config, sqlstate};
+use crate::source_offsets;
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
@@ -116,6 +120,15 @@ fn run(ctx: SourceContext) -> SourceFuture {
     })
 }
 
+/// The replication slot of the source `pipe`, unless the pipe has yet to read a table's rows.
+pub(crate) async fn streaming_slot(client: &Client, pipe: &str) -> Result<Option<String>, String> {
+    let stored = source_offsets::read(client, &format!("{pipe}/*/")).await;
+    let StoredState { position, source } =
+        StoredState::parse(&stored.map_err(|error| error.to_string())?)?;
+    let is_streaming = position.is_some() && source.pending.is_empty();
+    Ok(is_streaming.then(|| source.slot.unwrap_or_else(|| slot::default_name(pipe))))
+}
+
 /// A running `postgres` source.
 struct Session<'a> {
     config: PgConfig,
@@ -125,6 +138,8 @@ struct Session<'a> {
     slot: Slot,
     publications: Publications,
     changes: PgOutputDecoder,
+    /// Follows `__keld_pipes` for resync requests.
+    requests: PipeStore,
 }
 
 impl<'a> Session<'a> {
@@ -170,7 +185,9 @@ impl<'a> Session<'a> {
         let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
         let changes =
             PgOutputDecoder::new(prefix.unwrap_or(&ctx.pipe.name), options.text("database"));
-        let mut session = Self { config, control, checkpoint, slot, publications, changes };
+        let requests = PipeStore::new(&ctx.place.client);
+        let mut session =
+            Self { config, control, checkpoint, slot, publications, changes, requests };
         session.detect_migrations().await?;
         Ok(session)
     }

@@ -1,5 +1,6 @@
 //! `keld pipe`: manages pipes, the built-in source and sink connectors.
 
+mod copies;
 mod postgres;
 mod preview;
 mod rename_column;
@@ -78,6 +79,10 @@ pub(super) enum PipeVerb {
     Test(Box<preview::TestArgs>),
     /// Run pipes in this process instead of on the brokers, for example to tail local files.
     Run(Run),
+    /// Compare the tables of a PostgreSQL sink with their source tables. Fails unless all are equal.
+    Verify(Box<copies::VerifyArgs>),
+    /// Read one table of a PostgreSQL source again, which repairs its copies.
+    Resync(Box<copies::ResyncArgs>),
     /// Rename a column of a pipe's Iceberg tables. The pipe may be running.
     RenameColumn(Box<rename_column::RenameColumnArgs>),
     /// Show the criticality classes, or set them from a file.
@@ -217,6 +222,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> O
         PipeVerb::Delete(args) => postgres::delete(terminal, env, args).await?,
         PipeVerb::Test(args) => preview::run(terminal, env, *args).await?,
         PipeVerb::Run(args) => run_locally(terminal, env, args).await?,
+        PipeVerb::Verify(args) => Box::pin(copies::verify(terminal, env, *args)).await?,
+        PipeVerb::Resync(args) => Box::pin(copies::resync(terminal, env, *args)).await?,
         PipeVerb::RenameColumn(args) => rename_column::run(terminal, env, *args).await?,
         PipeVerb::Classes { file: Some(file), connect, shown } => {
             let settings = input_files::properties(Some(&file))?.as_map().clone();

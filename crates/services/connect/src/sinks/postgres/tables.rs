@@ -11,7 +11,7 @@ use keld_pipes::{Item, Options};
 use crate::postgres::{PgConfig, PgConnection, captured_tables};
 
 /// Returns the table for the records of `topic`, given the setting `sink.table`.
-pub(super) fn table_name(setting: &str, topic: &str) -> String {
+pub(crate) fn table_name(setting: &str, topic: &str) -> String {
     match setting {
         "" => topic.rsplit('.').next().unwrap_or_default().to_owned(),
         table => table.replace("{topic}", topic),
@@ -20,11 +20,30 @@ pub(super) fn table_name(setting: &str, topic: &str) -> String {
 
 /// Returns the name of the source table whose changes go to `topic`, if that name has characters
 /// that were replaced in the topic's name, as in `Order Lines`.
-pub(super) async fn source_name(client: &Client, topic: &str) -> Result<Option<String>, String> {
+async fn source_name(client: &Client, topic: &str) -> Result<Option<String>, String> {
     let name = captured_tables::table(client, topic).await?.and_then(|table| table.name);
     let is_replaced = |letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter);
     let name = name.map(|(_, name)| name);
     Ok(name.filter(|name| name.contains(is_replaced) && !name.contains(['.', '"'])))
+}
+
+/// Returns the name of the table for the records of `topic`, and whether it exists.
+pub(crate) async fn find_table(
+    client: &Client,
+    connection: &mut PgConnection,
+    setting: &str,
+    topic: &str,
+) -> Result<(String, bool), String> {
+    let mut name = table_name(setting, topic);
+    let mut exists = version(connection, &name).await?.is_some();
+    if !exists
+        && setting.is_empty()
+        && let Some(source_name) = source_name(client, topic).await?
+    {
+        name = source_name;
+        exists = version(connection, &name).await?.is_some();
+    }
+    Ok((name, exists))
 }
 
 /// Returns the columns of `table`, or none if it does not exist.

@@ -109,15 +109,8 @@ impl PostgresSink {
         topic: &TopicName,
         items: &[Item],
     ) -> Result<Option<String>, String> {
-        let mut name = self.table_of(topic);
-        let mut exists = tables::version(connection, &name).await?.is_some();
-        if !exists
-            && self.table.is_empty()
-            && let Some(source_name) = tables::source_name(&self.client, topic.as_str()).await?
-        {
-            name = source_name;
-            exists = tables::version(connection, &name).await?.is_some();
-        }
+        let (name, exists) =
+            tables::find_table(&self.client, connection, &self.table, topic.as_str()).await?;
         if exists {
             return Ok(Some(name));
         }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::connector_traits::SourceContext;
-use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX};
+use crate::postgres::captured_tables::{CapturedTable, KEY_PREFIX, ResyncResponse};
 use crate::source_offsets::{Position, PositionScope, Positions, to_value};
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
@@ -58,7 +58,7 @@ pub(super) struct SourceRecord {
     timeline: Option<u32>,
     pub(super) publications: Vec<String>,
     split: u64,
-    pending: BTreeSet<u32>,
+    pub(super) pending: BTreeSet<u32>,
     migrated: BTreeSet<u32>,
     rereads: bool,
 }
@@ -108,7 +108,7 @@ pub(super) struct Checkpoint<'a> {
     pub(super) split_lsn: u64,
     /// OIDs of tables that still need a snapshot.
     pub(super) pending: BTreeSet<u32>,
-    /// Those of the `pending` tables that need the snapshot only because of a migration.
+    /// Those of the `pending` tables that need the snapshot only because of a migration or a resync.
     pub(super) migrated: BTreeSet<u32>,
     /// The meaning of `source.snapshot.migrations=auto`: false if an earlier release ran the pipe.
     pub(super) rereads_by_default: bool,
@@ -203,6 +203,7 @@ impl<'a> Checkpoint<'a> {
             since_ms: self.ctx.place.env.clock.wall_ms(),
             snapshot: known.map_or(0, |it| it.snapshot),
             is_snapshot_open: known.is_some_and(|it| it.is_snapshot_open),
+            resync: known.and_then(|it| it.resync),
         };
         self.store_table(topic, captured);
         is_known
@@ -223,6 +224,30 @@ impl<'a> Checkpoint<'a> {
             self.store_table(&last.topic, CapturedTable { is_snapshot_open: false, ..table });
         }
         self.write(vec![last]).await
+    }
+
+    /// The schema and name of the table of `topic`, unless the resync request `id` has a response.
+    pub(super) fn table_to_resync(&self, topic: &str, id: i64) -> Option<(String, String)> {
+        let table = self.tables.get(topic)?;
+        table.name.clone().filter(|_| table.resync.is_none_or(|response| response.id < id))
+    }
+
+    /// Responds to the resync request `id`. `oid` is `None` if the table is no longer captured.
+    pub(super) async fn respond_to_resync(
+        &mut self,
+        topic: &str,
+        id: i64,
+        oid: Option<u32>,
+    ) -> Result<(), String> {
+        if let Some(table) = self.tables.remove(topic) {
+            let resync =
+                Some(ResyncResponse { id, is_accepted: oid.is_some(), after: table.snapshot });
+            self.store_table(topic, CapturedTable { resync, ..table });
+        }
+        if let Some(oid) = oid {
+            self.request_migration_snapshot(oid);
+        }
+        self.save().await
     }
 
     fn store_table(&mut self, topic: &str, table: CapturedTable) {

@@ -240,6 +240,7 @@ impl Session<'_> {
                 let wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
                 self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
                 self.detect_migrations().await?;
+                self.accept_resyncs().await?;
                 drop(wait);
                 let now = clock.monotonic();
                 tick = now + ((now - began) * TICK_FACTOR).clamp(TICK_MIN, TICK_MAX);

@@ -1,11 +1,11 @@
 //! Copies of PostgreSQL tables through migrations, foreign keys, key changes and restores. Each
 //! copy must end equal to its source, or its pipe must name the table and the reason.
 
-use super::postgres_fixture::Database;
+use super::postgres_fixture::{Database, PASSWORD};
 use super::postgres_to_iceberg::read_tables;
-use super::{create, node, try_read};
+use super::{create, node, read, try_read};
 use crate::transactions::commands::keld;
-use keld_testkit::{TestNode, eventually};
+use keld_testkit::{TestNode, eventually, setup};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Command;
@@ -261,4 +261,79 @@ fn copies_do_not_depend_on_the_order_of_partitions_and_survive_a_restore() {
     test.keld(&["topic", "trim", "db.public.lines", "--to", "1", "--execute"]);
     test.database.script("copy", restore);
     test.await_status("lines", "failed", "but the topic starts at offset 1");
+}
+
+#[test]
+fn verify_finds_differences_and_resync_repairs_them() {
+    let test = Fixture::start(
+        "CREATE TABLE items (id int, part text, note text, PRIMARY KEY (part, id));
+         CREATE TABLE small (id int PRIMARY KEY, n int); CREATE TABLE keyless (n int)",
+        "INSERT INTO items SELECT n, 'it''s ' || n % 3, 'private' FROM generate_series(1, 5200) n;
+         INSERT INTO small SELECT n, 0 FROM generate_series(1, 30) n; INSERT INTO keyless VALUES (1), (1)",
+        &["small"],
+    );
+    let tables = ["items", "small", "keyless"];
+    test.copy("copy", &tables, &["sink.snapshot.delete=true"]);
+    test.await_copies(&tables);
+    let run = |words: &[&str]| {
+        let mut command = Command::new(setup::keld_binary().expect("the binary"));
+        let output =
+            command.args(words).args(["-b", &test.node.bootstrap()]).output().expect("runs");
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
+        assert!(![PASSWORD, "private"].iter().any(|it| out.contains(it) || err.contains(it)));
+        (output.status.success(), out, err)
+    };
+    let verify = |more: &[&str]| {
+        let (is_ok, out, err) = run(&[&["pipe", "verify", "copy", "-o", "json"], more].concat());
+        let reports: Vec<Value> = serde_json::from_str(&out).unwrap_or_else(|_| panic!("{err}"));
+        assert_eq!(is_ok, reports.iter().all(|it| it["result"] == "equal"), "{out}");
+        let fields = ["result", "rows", "missing", "extra", "changed"];
+        let line = |report: &Value| fields.map(|name| report[name].to_string()).join(" ");
+        reports.iter().map(line).collect::<Vec<_>>()
+    };
+    assert_eq!(verify(&[]), [r#""equal" 5200 0 0 0"#, r#""equal" 30 0 0 0"#, r#""equal" 2 0 0 0"#]);
+
+    // The changes in flight do not count.
+    test.database.script(
+        "copy",
+        "DELETE FROM items WHERE id IN (3, 5198); UPDATE items SET note = NULL WHERE id = 7;
+         INSERT INTO items VALUES (1, 'z', 'private'); INSERT INTO small VALUES (99, 0)",
+    );
+    test.database.sql("UPDATE items SET note = 'new' WHERE id BETWEEN 100 AND 900");
+    assert_eq!(verify(&["--table", "items"]), [r#""differs" 5200 2 1 1"#]);
+
+    // One partition stalls at row 1, while the others deliver the end of the snapshot.
+    test.database.script(
+        "copy",
+        "CREATE TABLE gate AS SELECT 1 AS id; CREATE TABLE deleted (id int);
+         CREATE FUNCTION watch() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+           IF tg_op = 'DELETE' THEN INSERT INTO deleted VALUES (old.id);
+           ELSIF new.id IN (SELECT id FROM gate) THEN RAISE foreign_key_violation; END IF;
+           RETURN NULL; END $$;
+         CREATE TRIGGER watch AFTER UPDATE OR DELETE ON small FOR EACH ROW EXECUTE FUNCTION watch()",
+    );
+    assert!(test.keld(&["pipe", "resync", "small"]).contains("has read public.small again"));
+    test.database.sql("UPDATE small SET n = 1");
+    eventually("the other partitions are past the snapshot", || {
+        let count = test.database.ask_in("copy", "SELECT count(*) FROM small WHERE n = 1")?;
+        (count.trim() != "0").then_some(()).ok_or(count)
+    });
+    assert_eq!(verify(&["--table", "small", "--wait", "2"]), [r#""unknown" 30 null null null"#]);
+    test.database.script("copy", "DELETE FROM gate");
+    test.keld(&["pipe", "resync", "public.items"]);
+    test.await_copies(&tables);
+    assert_eq!(test.database.ask_in("copy", "SELECT id FROM deleted"), Ok("99\n".to_owned()));
+    assert_eq!(read(&test.node, "db.public.keyless", "%o\n").len(), 2, "it was not read again");
+
+    test.lake(&["keyless"]);
+    for (words, reason) in [
+        (["verify", "lake"], "it has sink=table"),
+        (["verify", "db"], "it is a source"),
+        (["verify", "cpoy"], "it does not exist"),
+        (["resync", "itmes"], "has captured a table itmes"),
+    ] {
+        let (is_ok, _, err) = run(&[&["pipe"][..], &words].concat());
+        assert!(!is_ok && err.contains(reason), "{err}");
+    }
 }

@@ -91,4 +91,13 @@ fn a_pipe_stops_and_resumes_with_the_permissions_of_its_owner() {
         "User:anna, who changed the pipe, lacks READ on topic salaries",
     );
     assert_eq!(consume("anna-copy").as_deref(), Ok("1\n2\n"));
+
+    // These commands get the pipes' credentials only as a user who may read them.
+    admin("acl add anna read -t __keld_pipes --deny");
+    for line in ["pipe verify anna-6", "pipe resync salaries"] {
+        eventually(&format!("{line} is denied"), || {
+            let output = anna(&words(line));
+            output.contains("__keld_pipes").then_some(()).ok_or(output)
+        });
+    }
 }

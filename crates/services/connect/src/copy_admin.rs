@@ -1,0 +1,81 @@
+//! Verifies and repairs copies of PostgreSQL tables, for `keld pipe verify` and `keld pipe resync`.
+//!
+//! Both run in the user's process with the user's ACLs. Verification connects with the pipes'
+//! settings and may read any file that they name, so servers must not call it for their users.
+
+mod checksums;
+mod resync;
+mod suspects;
+mod verify;
+
+use std::time::Duration;
+
+use keld_client::{Client, ClientError};
+use keld_pipes::{Pipe, PipeDirection, State};
+
+pub use self::resync::{Resync, ResyncState};
+pub use self::verify::{CopyPair, TableReport, Verdict, VerifyProgress};
+use crate::config_store::{PipeStore, StoreError};
+use crate::connector_types::KINDS;
+use crate::postgres::captured_tables::{self, CapturedTable};
+
+/// The reason why a copy cannot be verified or repaired.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    /// The request does not apply to the pipe or table. The text says what to do.
+    #[error("{0}")]
+    Refused(String),
+    /// The cluster cannot be read, or denied access.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The request was not stored.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// A table that a `postgres` source captures.
+struct SourceTable {
+    pipe: Pipe,
+    topic: String,
+    schema: String,
+    name: String,
+    captured: CapturedTable,
+}
+
+impl SourceTable {
+    fn qualified_name(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
+    /// Whether `text` is the table's name, with or without its schema, or its topic.
+    fn is_named(&self, text: &str) -> bool {
+        text == self.name || text == self.topic || text == self.qualified_name()
+    }
+}
+
+async fn read_state(client: &Client) -> Result<State, ClientError> {
+    let mut store = PipeStore::new(client);
+    store.catch_up(Duration::ZERO).await?;
+    Ok(store.state().clone())
+}
+
+/// The pipes that have a `postgres` source or sink.
+fn postgres_pipes(state: &State) -> Vec<Pipe> {
+    let pipes = state.pipes.iter().map(|(name, it)| Pipe::parse(name, &it.settings, KINDS));
+    pipes.flatten().filter(|pipe| pipe.kind().name == "postgres").collect()
+}
+
+/// The tables of all `postgres` sources of the cluster.
+async fn source_tables(client: &Client, state: &State) -> Result<Vec<SourceTable>, ClientError> {
+    let mut tables = Vec::new();
+    for pipe in postgres_pipes(state) {
+        if !matches!(pipe.way, PipeDirection::In { .. }) {
+            continue;
+        }
+        for (topic, captured) in captured_tables::of_pipe(client, &pipe.name).await? {
+            let Some((schema, name)) = captured.name.clone() else { continue };
+            tables.push(SourceTable { pipe: pipe.clone(), topic, schema, name, captured });
+        }
+    }
+    Ok(tables)
+}

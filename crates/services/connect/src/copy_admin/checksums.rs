@@ -1,0 +1,153 @@
+//! Queries the checksums of a table's rows and key ranges. No value outside the key is transferred.
+//!
+//! Each query is its own transaction and, in a table with a key, reads one range. So none holds a
+//! lock or a snapshot for long.
+
+use keld_pipes::postgres::{identifier, literal};
+
+use super::suspects::{Key, RowVersion, Rows};
+use crate::postgres::PgConnection;
+
+/// The number of source rows in one key range.
+const RANGE_ROWS: usize = 5000;
+
+/// The maximum number of rows that one query returns. A copy may have any number in a range.
+pub(super) const ROWS_MAX: usize = 100_000;
+
+/// The number of keys that one query looks up.
+const LOOKUP_KEYS: usize = 500;
+
+/// A column as `pg_attribute` describes it.
+pub(super) struct TableColumn {
+    pub(super) name: String,
+    pub(super) is_generated: bool,
+    /// Whether the column is in the replica identity index, or else in the primary key.
+    pub(super) is_key: bool,
+}
+
+/// The columns of `table`, which is quoted for SQL, starting with the key in index order. Returns
+/// none if the table does not exist.
+pub(super) async fn columns(
+    connection: &mut PgConnection,
+    table: &str,
+) -> Result<Vec<TableColumn>, String> {
+    let query = format!(
+        "SELECT a.attname, a.attgenerated <> '', (\
+             SELECT array_position((i.indkey::int2[])[0:i.indnkeyatts - 1], a.attnum) \
+             FROM pg_index i WHERE i.indrelid = c.oid \
+             AND CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END) \
+         FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid \
+         WHERE c.oid = to_regclass({}) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 3, a.attnum",
+        literal(table)
+    );
+    let column = |[name, is_generated, position]: [String; 3]| TableColumn {
+        name,
+        is_generated: is_generated == "t",
+        is_key: !position.is_empty(),
+    };
+    Ok(connection.texts(&query).await?.into_iter().map(column).collect())
+}
+
+/// The source table or its copy.
+pub(super) struct ChecksumTable {
+    pub(super) connection: PgConnection,
+    /// The table as a `FROM` item with the alias `t`.
+    from: String,
+    /// The key columns, separated by commas. Empty without a key.
+    key: String,
+    /// The SQL expression for the checksum of a row.
+    checksum: String,
+}
+
+fn tuple(key: &Key) -> String {
+    format!("({})", key.iter().map(|value| literal(value)).collect::<Vec<_>>().join(", "))
+}
+
+impl ChecksumTable {
+    /// Compares `table`, a `FROM` item, by the text of `columns`.
+    pub(super) fn new(connection: PgConnection, table: &str, columns: &[TableColumn]) -> Self {
+        let name = |column: &TableColumn| format!("t.{}", identifier(&column.name));
+        let key: Vec<String> = columns.iter().filter(|it| it.is_key).map(name).collect();
+        let texts: Vec<String> = columns.iter().map(|it| name(it) + "::text").collect();
+        let checksum = format!(
+            "left(encode(sha256(convert_to(ROW({})::text, 'UTF8')), 'hex'), 15)",
+            texts.join(", ")
+        );
+        Self { connection, from: format!("{table} AS t"), key: key.join(", "), checksum }
+    }
+
+    pub(super) fn has_key(&self) -> bool {
+        !self.key.is_empty()
+    }
+
+    /// The SQL condition for the keys above `after` and up to `last`. `None` is unbounded.
+    pub(super) fn range(&self, after: Option<&Key>, last: Option<&Key>) -> String {
+        let bound = |operator: &str, key: Option<&Key>| match key {
+            Some(key) => format!("({}) {operator} {}", self.key, tuple(key)),
+            None => "true".to_owned(),
+        };
+        format!("{} AND {}", bound(">", after), bound("<=", last))
+    }
+
+    /// The last key of the range that follows `after`, or `None` if that is the last range.
+    pub(super) async fn range_end(&mut self, after: Option<&Key>) -> Result<Option<Key>, String> {
+        if !self.has_key() {
+            return Ok(None);
+        }
+        let query = format!(
+            "SELECT {key} FROM {} WHERE {} ORDER BY {key} OFFSET {} LIMIT 1",
+            self.from,
+            self.range(after, None),
+            RANGE_ROWS - 1,
+            key = self.key
+        );
+        let row = self.connection.rows(&query).await?.pop();
+        Ok(row.map(|values| values.into_iter().flatten().collect()))
+    }
+
+    /// The number of rows that meet `condition`, and a checksum that ignores their order.
+    pub(super) async fn summary(&mut self, condition: &str) -> Result<(u64, String), String> {
+        let query = format!(
+            "SELECT count(*), sum(('x' || {})::bit(60)::bigint) FROM {} WHERE {condition}",
+            self.checksum, self.from
+        );
+        let [count, sum] = self.connection.texts::<2>(&query).await?.pop().unwrap_or_default();
+        Ok((count.parse().unwrap_or_default(), sum))
+    }
+
+    /// Up to [`ROWS_MAX`] rows that meet `condition`. A table without a key counts as one row.
+    pub(super) async fn rows(&mut self, condition: &str) -> Result<Rows, String> {
+        if !self.has_key() {
+            let (count, sum) = self.summary("true").await?;
+            let whole = RowVersion { checksum: format!("{count} {sum}"), xmin: String::new() };
+            return Ok(Rows::from([(Key::new(), whole)]));
+        }
+
+        let query = format!(
+            "SELECT {}, {}, t.xmin FROM {} WHERE {condition} LIMIT {ROWS_MAX}",
+            self.key, self.checksum, self.from
+        );
+        let mut rows = Rows::new();
+        for row in self.connection.rows(&query).await? {
+            let mut key: Key = row.into_iter().map(Option::unwrap_or_default).collect();
+            let xmin = key.pop().unwrap_or_default();
+            let checksum = key.pop().unwrap_or_default();
+            // A copy without a primary key may have a row twice.
+            rows.entry(key)
+                .and_modify(|row| "duplicate".clone_into(&mut row.checksum))
+                .or_insert(RowVersion { checksum, xmin });
+        }
+        Ok(rows)
+    }
+
+    /// The rows that have one of `keys`.
+    pub(super) async fn look_up(&mut self, keys: &[Key]) -> Result<Rows, String> {
+        let mut rows = Rows::new();
+        for keys in keys.chunks(LOOKUP_KEYS) {
+            let tuples: Vec<String> = keys.iter().map(tuple).collect();
+            let condition = format!("({}) IN ({})", self.key, tuples.join(", "));
+            rows.extend(self.rows(&condition).await?);
+        }
+        Ok(rows)
+    }
+}

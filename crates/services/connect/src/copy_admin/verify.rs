@@ -1,0 +1,376 @@
+//! Compares a PostgreSQL table with its PostgreSQL copy while both change.
+//!
+//! One pass compares the checksums of key ranges, and then those of the rows in each range that
+//! differs. `suspects` decides which of these rows were only in flight. Reports contain no values.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use keld_client::Client;
+use keld_env::Monotonic;
+use keld_pipes::postgres::{identifier, literal, quoted};
+use keld_pipes::{Options, Pipe, PipeDirection};
+use keld_transport::timer;
+use keld_types::TopicName;
+use serde::Serialize;
+
+use super::checksums::{self, ChecksumTable, ROWS_MAX};
+use super::suspects::Suspects;
+use super::{CopyError, SourceTable, read_state, source_tables};
+use crate::connector_types::KINDS;
+use crate::pipe_context::group_id;
+use crate::postgres::{PgConfig, PgConnection, is_data_error, sqlstate};
+use crate::sink_progress::TopicEnds;
+use crate::sinks::postgres::{find_table, table_name};
+use crate::sources::postgres::streaming_slot;
+use crate::worker_context::AllowedDirectories;
+
+/// The interval between two checks of the pipes' positions, and between two rounds.
+const POLL: Duration = Duration::from_millis(500);
+
+/// Without `row_security = off`, a policy would hide rows instead of causing an error.
+const SESSION_SETTINGS: &str =
+    "SET default_transaction_read_only = on; SET row_security = off; SET jit = off";
+
+/// The result of comparing one table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    /// The copy has every row of the source, and no other.
+    Equal,
+    /// The copy has caught up and differs.
+    Differs,
+    /// The comparison could not be completed.
+    Unknown,
+}
+
+/// The comparison of one table. A number is `None` if it is unknown.
+#[derive(Clone, Debug, Serialize)]
+pub struct TableReport {
+    /// The source table as `SCHEMA.TABLE`, or its topic if the table is unknown.
+    pub table: String,
+    /// The verdict.
+    pub result: Verdict,
+    /// The number of source rows that were compared.
+    pub rows: Option<u64>,
+    /// The number of rows that only the source has.
+    pub missing: Option<u64>,
+    /// The number of rows that only the copy has.
+    pub extra: Option<u64>,
+    /// The number of rows that have other values in the copy.
+    pub changed: Option<u64>,
+    /// The cause of the verdict, if the numbers do not show it.
+    pub reason: String,
+}
+
+/// The progress of [`CopyPair::verify`].
+#[derive(Clone, Copy, Debug)]
+pub enum VerifyProgress {
+    /// Key ranges are being compared.
+    Scanning {
+        /// The number of rows compared so far.
+        rows: u64,
+        /// PostgreSQL's estimate of the table's rows, or 0.
+        estimate: u64,
+    },
+    /// This many rows are checked again once the pipes have caught up.
+    Rechecking(usize),
+}
+
+/// One topic of a `postgres` sink, with the table that it copies.
+pub struct CopyPair {
+    sink: Pipe,
+    topic: String,
+    /// The source table, or why the copy cannot be compared with one.
+    source: Result<SourceTable, String>,
+}
+
+fn options(pipe: &Pipe) -> &Options {
+    match &pipe.way {
+        PipeDirection::In { options, .. } | PipeDirection::Out { options, .. } => options,
+    }
+}
+
+async fn connect(client: &Client, pipe: &Pipe) -> Result<PgConnection, String> {
+    let config = PgConfig::new(&AllowedDirectories::Any, options(pipe))?;
+    let mut connection =
+        PgConnection::open(client.env(), &config, false).await.map_err(|error| {
+            format!("cannot reach the database of pipe {} from this machine: {error}", pipe.name)
+        })?;
+    connection.rows(SESSION_SETTINGS).await?;
+    Ok(connection)
+}
+
+impl CopyPair {
+    /// The copies that the sink `name` writes, or only that of the source table `only`.
+    pub async fn of_sink(
+        client: &Client,
+        name: &str,
+        only: Option<&str>,
+    ) -> Result<Vec<Self>, CopyError> {
+        let state = read_state(client).await?;
+        let refused =
+            |reason: &str| CopyError::Refused(format!("cannot verify pipe {name}: {reason}"));
+        let definition = state.pipes.get(name);
+        let definition =
+            definition.ok_or_else(|| refused("it does not exist; see `keld pipe list`"))?;
+        let sink = Pipe::parse(name, &definition.settings, KINDS);
+        let sink = sink.map_err(|error| refused(&error.to_string()))?;
+        let PipeDirection::Out { from, kind, .. } = &sink.way else {
+            return Err(refused("it is a source; name the postgres sink that writes the copy"));
+        };
+        if kind.name != "postgres" {
+            let reason =
+                format!("it has sink={}, and only PostgreSQL copies can be compared", kind.name);
+            return Err(refused(&reason));
+        }
+        if !sink.steps.is_empty() {
+            return Err(refused("it has transforms, so its rows need not equal the source's"));
+        }
+
+        let mut tables = source_tables(client, &state).await?;
+        let target = |topic: &str| table_name(options(&sink).text("table"), topic);
+        let mut pairs = Vec::new();
+        for topic in from {
+            let mut found: Vec<_> = tables.extract_if(.., |it| it.topic == *topic).collect();
+            if only.is_some_and(|only| only != topic && !found.iter().any(|it| it.is_named(only))) {
+                continue;
+            }
+            let is_shared = from.iter().any(|it| it != topic && target(it) == target(topic));
+            let source = match found.pop() {
+                None => Err("no postgres source of this cluster has written the topic".to_owned()),
+                Some(_) if is_shared || !found.is_empty() => {
+                    Err("the copy receives the rows of several tables".to_owned())
+                }
+                Some(table) if !table.pipe.steps.is_empty() => {
+                    Err(format!("pipe {} has transforms", table.pipe.name))
+                }
+                Some(table) => Ok(table),
+            };
+            pairs.push(Self { sink: sink.clone(), topic: topic.clone(), source });
+        }
+        match only {
+            Some(only) if pairs.is_empty() => {
+                Err(refused(&format!("it copies no table {only}; it reads {}", from.join(", "))))
+            }
+            _ => Ok(pairs),
+        }
+    }
+
+    /// The source table as `SCHEMA.TABLE`, or its topic if the table is unknown.
+    pub fn name(&self) -> String {
+        self.source.as_ref().map_or_else(|_| self.topic.clone(), SourceTable::qualified_name)
+    }
+
+    /// Compares the copy with its source. After the scan, waits up to `timeout` for the pipes to
+    /// catch up and for changing rows to be seen equal.
+    pub async fn verify(
+        &self,
+        client: &Client,
+        timeout: Duration,
+        progress: &mut (dyn FnMut(VerifyProgress) + Send),
+    ) -> TableReport {
+        let compared = match &self.source {
+            Ok(table) => Box::pin(self.compare(client, table, timeout, progress)).await,
+            Err(reason) => Err(reason.clone()),
+        };
+        compared.unwrap_or_else(|error| {
+            // The server's message would quote the value.
+            let reason = match is_data_error(&error) {
+                true => {
+                    format!("the key's type differs in the copy (SQLSTATE {})", sqlstate(&error))
+                }
+                false => error,
+            };
+            self.report(Verdict::Unknown, reason)
+        })
+    }
+
+    fn report(&self, result: Verdict, reason: String) -> TableReport {
+        let table = self.name();
+        TableReport { table, result, rows: None, missing: None, extra: None, changed: None, reason }
+    }
+
+    async fn compare(
+        &self,
+        client: &Client,
+        table: &SourceTable,
+        timeout: Duration,
+        progress: &mut (dyn FnMut(VerifyProgress) + Send),
+    ) -> Result<TableReport, String> {
+        let mut source = connect(client, &table.pipe).await?;
+        let source_name = format!("{}.{}", identifier(&table.schema), identifier(&table.name));
+        let mut columns = checksums::columns(&mut source, &source_name).await?;
+        if columns.is_empty() {
+            return Err("the source table no longer exists".to_owned());
+        }
+
+        let mut copy = connect(client, &self.sink).await?;
+        let setting = options(&self.sink).text("table");
+        let (name, exists) = find_table(client, &mut copy, setting, &self.topic).await?;
+        if !exists {
+            return Ok(self.report(Verdict::Differs, format!("the copy has no table {name}")));
+        }
+        let copied = checksums::columns(&mut copy, &quoted(&name)).await?;
+        let is_copied = |name: &str| copied.iter().any(|it| it.name == name);
+        columns.retain(|it| !it.is_generated || is_copied(&it.name));
+        if let Some(column) = columns.iter().find(|it| !is_copied(&it.name)) {
+            let reason = format!("the copy has no column {}", column.name);
+            return Ok(self.report(Verdict::Differs, reason));
+        }
+
+        if !columns.iter().any(|column| column.is_key) {
+            // One query reads the whole table.
+            (source.timeout, copy.timeout) = (None, None);
+        }
+        let mut comparison = Comparison {
+            client,
+            pair: self,
+            table,
+            source: ChecksumTable::new(source, &format!("ONLY {source_name}"), &columns),
+            copy: ChecksumTable::new(copy, &quoted(&name), &columns),
+            suspects: Suspects::default(),
+            progress,
+        };
+        let (rows, is_whole) = comparison.scan(&source_name).await?;
+        let obstacle = comparison.recheck(client.env().clock.monotonic() + timeout).await?;
+
+        let Comparison { suspects, source, .. } = comparison;
+        let stopped = format!("the scan stopped after {ROWS_MAX} rows that were not the same");
+        let obstacle = obstacle.or((!is_whole).then_some(stopped));
+        let result = match (suspects.has_differences(), &obstacle) {
+            (true, _) => Verdict::Differs,
+            (false, Some(_)) => Verdict::Unknown,
+            (false, None) => Verdict::Equal,
+        };
+        let is_uncounted = result == Verdict::Differs && !source.has_key();
+        let keyless = "rows cannot be matched without a primary key".to_owned();
+        let reason = obstacle.or(is_uncounted.then_some(keyless)).unwrap_or_default();
+        let count = |count: u64| (reason.is_empty() || count > 0 && !is_uncounted).then_some(count);
+        Ok(TableReport {
+            rows: Some(rows),
+            missing: count(suspects.missing),
+            extra: count(suspects.extra),
+            changed: count(suspects.changed),
+            ..self.report(result, reason.clone())
+        })
+    }
+}
+
+/// A comparison in progress.
+struct Comparison<'a> {
+    client: &'a Client,
+    pair: &'a CopyPair,
+    table: &'a SourceTable,
+    source: ChecksumTable,
+    copy: ChecksumTable,
+    suspects: Suspects,
+    progress: &'a mut (dyn FnMut(VerifyProgress) + Send),
+}
+
+impl Comparison<'_> {
+    /// Finds the rows that are not the same. Returns the number of source rows, and false if it
+    /// stopped early.
+    async fn scan(&mut self, source_name: &str) -> Result<(u64, bool), String> {
+        let estimate = format!(
+            "SELECT reltuples::bigint FROM pg_class WHERE oid = to_regclass({})",
+            literal(source_name)
+        );
+        let estimate = self.source.connection.value(&estimate).await?.parse().unwrap_or(0);
+
+        let mut rows = 0;
+        let mut after = None;
+        loop {
+            let last = self.source.range_end(after.as_ref()).await?;
+            let range = self.source.range(after.as_ref(), last.as_ref());
+            let summary = self.source.summary(&range).await?;
+            rows += summary.0;
+            if summary != self.copy.summary(&range).await? {
+                let source = self.source.rows(&range).await?;
+                let copy = self.copy.rows(&range).await?;
+                self.suspects.add(&source, &copy);
+                if self.suspects.undecided().max(source.len()).max(copy.len()) >= ROWS_MAX {
+                    return Ok((rows, false));
+                }
+            }
+
+            (self.progress)(VerifyProgress::Scanning { rows, estimate });
+            if last.is_none() {
+                return Ok((rows, true));
+            }
+            after = last;
+        }
+    }
+
+    /// Decides each suspect row. Returns why some are undecided at `deadline`.
+    async fn recheck(&mut self, deadline: Monotonic) -> Result<Option<String>, String> {
+        while self.suspects.undecided() > 0 {
+            let keys = self.suspects.keys();
+            if !self.pause(deadline).await {
+                return Ok(Some(format!(
+                    "{} rows were still changing or unconfirmed: repeat with a longer --wait",
+                    keys.len()
+                )));
+            }
+
+            let before = self.source.look_up(&keys).await?;
+            if let Some(pipe) = self.lagging_pipe(deadline).await? {
+                return Ok(Some(format!(
+                    "pipe {pipe} did not catch up in time: see `keld pipe explain {pipe}`"
+                )));
+            }
+            let copy = self.copy.look_up(&keys).await?;
+            let after = self.source.look_up(&keys).await?;
+            self.suspects.decide(&before, &copy, &after);
+        }
+        Ok(None)
+    }
+
+    /// Waits until the copy has every change that the source database has committed by now. Returns
+    /// the name of the pipe that is still behind at `deadline`.
+    async fn lagging_pipe(&mut self, deadline: Monotonic) -> Result<Option<String>, String> {
+        let now = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
+                   ELSE pg_current_wal_flush_lsn() END";
+        let lsn = self.source.connection.value(now).await?;
+        while !self.is_captured(&lsn).await? {
+            if !self.pause(deadline).await {
+                return Ok(Some(self.table.pipe.name.clone()));
+            }
+        }
+
+        let client = self.client;
+        let group = group_id(&self.pair.sink);
+        let topic = TopicName::new(self.pair.topic.as_str());
+        let mut ends = TopicEnds::of(client, &topic).await.map_err(|error| error.to_string())?;
+        loop {
+            let reached = ends.are_reached(client, &group, BTreeMap::new()).await;
+            if reached.map_err(|error| error.to_string())? {
+                return Ok(None);
+            }
+            if !self.pause(deadline).await {
+                return Ok(Some(self.pair.sink.name.clone()));
+            }
+        }
+    }
+
+    /// Whether the source pipe has written all changes up to `lsn`, and has no snapshot pending.
+    async fn is_captured(&mut self, lsn: &str) -> Result<bool, String> {
+        let Some(slot) = streaming_slot(self.client, &self.table.pipe.name).await? else {
+            return Ok(false);
+        };
+        let query = format!(
+            "SELECT confirmed_flush_lsn >= {} FROM pg_replication_slots WHERE slot_name = {}",
+            literal(lsn),
+            literal(&slot)
+        );
+        Ok(self.source.connection.value(&query).await? == "t")
+    }
+
+    /// Reports progress and waits briefly. Returns false if `deadline` has passed.
+    async fn pause(&mut self, deadline: Monotonic) -> bool {
+        (self.progress)(VerifyProgress::Rechecking(self.suspects.undecided()));
+        let clock = &*self.client.env().clock;
+        timer::sleep(clock, POLL).await;
+        clock.monotonic() < deadline
+    }
+}
