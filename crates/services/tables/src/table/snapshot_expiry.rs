@@ -12,6 +12,12 @@ use crate::manifest::Manifest;
 pub(super) const REPLACED: &str = "keld.replaced";
 
 impl Table {
+    /// A retention setting of the branch `main`, or else of the table, or else 0.
+    fn retention(&self, name: &str) -> i64 {
+        let of_table = || self.property(&format!("history.expire.{name}"))?.parse().ok();
+        self.document["refs"]["main"][name].as_i64().or_else(of_table).unwrap_or(0)
+    }
+
     /// Removes the snapshots and log entries that were superseded more than `history_ms` ago.
     /// Returns the locations of the files that can then be deleted.
     pub(super) fn expire(&mut self, now_ms: i64, history_ms: i64) -> Vec<String> {
@@ -21,8 +27,8 @@ impl Table {
         {
             return Vec::new();
         }
-        let configured = self.property("history.expire.max-snapshot-age-ms");
-        let history_ms = history_ms.max(configured.and_then(|it| it.parse().ok()).unwrap_or(0));
+        let history_ms = history_ms.max(self.retention("max-snapshot-age-ms"));
+        let kept_min = usize::try_from(self.retention("min-snapshots-to-keep")).unwrap_or(0);
         let before_ms = now_ms.saturating_sub(history_ms);
         // After a rollback, files that an abandoned snapshot replaced are live again. Only the unbroken
         // line of parents that ends in the new snapshot proves that a replaced file is unused.
@@ -40,6 +46,8 @@ impl Table {
                 |entry: &Value| name == "snapshots" && parent.as_ref() == entry.get("snapshot-id");
             let entries = items(&self.document[name]);
             let pairs = entries.iter().zip(entries.iter().skip(1));
+            let kept_min = if name == "metadata-log" { 0 } else { kept_min };
+            let pairs = pairs.take(entries.len().saturating_sub(kept_min));
             let length =
                 pairs.take_while(|(entry, next)| is_old(next) && !is_parent(entry)).count();
             let entries = self.document.get_mut(name).and_then(Value::as_array_mut);

@@ -36,6 +36,21 @@ fn compaction_and_expiry_keep_every_row() {
 }
 
 #[test]
+fn expiry_keeps_the_configured_number_of_snapshots() {
+    let mut table = MemoryTable::new(rules(Mode::Append));
+    table.append(&["{}"]);
+    let mut change = TableChange::new(&table.table).expect("a change");
+    change.properties.insert("history.expire.min-snapshots-to-keep".into(), "15".into());
+    table.commit(&change);
+    for _ in 0..30 {
+        table.append(&["{}"]);
+    }
+
+    let document: Value = serde_json::from_slice(&table.table.metadata()).expect("JSON");
+    assert_eq!(document["snapshots"].as_array().map(Vec::len), Some(15));
+}
+
+#[test]
 fn concurrent_writers_cannot_reuse_a_column_id() {
     let mut table = MemoryTable::new(rules(Mode::Append));
     table.append(&[r#"{"a":1}"#]);

@@ -118,7 +118,10 @@ impl Authentication {
             [Some(token), None, None, None] => Ok(Self::Bearer(token.into())),
             [None, Some(id), Some(secret), None] => {
                 let uri = match optional("catalog.oauth.uri") {
-                    Some(uri) => checked_url("sink.catalog.oauth.uri", uri)?,
+                    // Unlike a base URL, an endpoint keeps its trailing slash.
+                    Some(uri) => {
+                        checked_url("sink.catalog.oauth.uri", uri).map(|_| uri.to_owned())?
+                    }
                     None => format!("{catalog_uri}/v1/oauth/tokens"),
                 };
                 let (id, secret) = (encode(id), encode(secret));
@@ -316,4 +319,31 @@ fn request(url: &str, content_type: &str, body: Option<Bytes>) -> Result<Request
         builder = builder.method(Method::POST).header(header::CONTENT_TYPE, content_type);
     }
     builder.body(body.unwrap_or_default()).map_err(|error| format!("invalid catalog URL: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_pipes::{Pipe, PipeDirection};
+
+    use super::*;
+
+    #[test]
+    fn the_token_endpoint_keeps_its_trailing_slash() {
+        let settings = [
+            ("from", "t"),
+            ("sink", "table"),
+            ("sink.catalog.client.id", "id"),
+            ("sink.catalog.client.secret", "secret"),
+            ("sink.catalog.oauth.uri", "http://127.0.0.1/token/"),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let pipe = Pipe::parse("p", &settings, crate::KINDS).expect("valid");
+        let PipeDirection::Out { options, .. } = pipe.way else { panic!("a sink") };
+
+        let authentication = Authentication::new(&options, "http://127.0.0.1");
+        let Ok(Authentication::ClientCredentials { uri, .. }) = authentication else {
+            panic!("OAuth")
+        };
+        assert_eq!(uri, "http://127.0.0.1/token/");
+    }
 }
