@@ -27,7 +27,7 @@ use serde_json::Value;
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
 pub use self::table_shape::{ColumnShape, Migration, TableShape};
-pub use self::types::Type;
+pub use self::types::{ArrayElement, Type};
 use crate::change_event::{SNAPSHOT_EMPTY, UNCHANGED};
 use crate::pipe_record::{Item, Payload};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use keld_pipes::postgres::Column;
+use keld_pipes::postgres::{ArrayElement, Column};
 use keld_schemas::Schema;
 use keld_schemas::avro::{AvroSchema, Kind as Avro, TypeId};
 use keld_schemas::json::Json;
@@ -106,10 +106,19 @@ impl TypeHint {
     }
 
     /// Builds the type hints for the Debezium change events of a PostgreSQL table with these
-    /// `columns`. Only `numeric(P,S)` columns get a hint, because an unconstrained `numeric` can
-    /// exceed every Iceberg decimal.
+    /// `columns`. Arrays get a hint, because an empty one does not show its type. So do
+    /// `numeric(P,S)` columns; an unconstrained `numeric` can exceed every Iceberg decimal.
     pub fn of_change_events(columns: &[Column]) -> Self {
         let field = |column: &Column| {
+            if let Some(element) = column.of.array_element() {
+                let element = Self::plain(match element {
+                    ArrayElement::Boolean => ColumnType::Boolean,
+                    ArrayElement::Integer => ColumnType::Long,
+                    ArrayElement::Float => ColumnType::Double,
+                    ArrayElement::Text => ColumnType::String,
+                });
+                return Some((column.name.clone(), Arc::new(Self(Shape::List(Box::new(element))))));
+            }
             let (precision, scale) = column.of.precision_and_scale()?;
             let kind = ColumnType::decimal(precision, scale)?;
             Some((column.name.clone(), Arc::new(Self::plain(kind))))

@@ -77,6 +77,19 @@ pub struct Type {
     pub modifier: i32,
 }
 
+/// The JSON type of the elements of an array in a change event.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ArrayElement {
+    /// `true` or `false`.
+    Boolean,
+    /// An integer of up to 64 bits.
+    Integer,
+    /// A floating-point number.
+    Float,
+    /// A string.
+    Text,
+}
+
 impl Type {
     pub(crate) const TEXT: Self = Self::of(TEXT);
 
@@ -184,6 +197,16 @@ impl Type {
     /// The unit of Debezium's numeric encoding of this time or timestamp type, in microseconds.
     fn unit_us(self) -> i64 {
         if (0..=3).contains(&self.modifier) { 1000 } else { 1 }
+    }
+
+    /// The JSON type of the elements, if values of this type become JSON arrays.
+    pub fn array_element(self) -> Option<ArrayElement> {
+        Some(match self.item()?.id {
+            BOOLEAN => ArrayElement::Boolean,
+            BIGINT => ArrayElement::Integer,
+            DOUBLE => ArrayElement::Float,
+            _ => ArrayElement::Text,
+        })
     }
 
     /// The element type, if this is an array type that maps to a JSON array.

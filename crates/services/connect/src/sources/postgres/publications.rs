@@ -233,6 +233,12 @@ impl Publications {
             unlogged = system_catalogs::unlogged(control).await?;
         }
         warn_of(&mut warnings, "no changes are captured for", &unlogged, " (unlogged or foreign)");
+        let generated = system_catalogs::generated_columns(control, self.scope()).await?;
+        let advice = " (generated): a copy must compute them itself";
+        warn_of(&mut warnings, "changes have no values for", &generated, advice);
+        let deferrable = system_catalogs::deferrable_keys(control, self.scope()).await?;
+        let advice = " when rows swap or shift keys: make the primary key NOT DEFERRABLE";
+        warn_of(&mut warnings, "copies can lose rows of", &deferrable, advice);
         let pending = names(&|table| checkpoint.pending.contains(&table.oid));
         warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
         warnings.extend(checkpoint.stall_warning.clone());

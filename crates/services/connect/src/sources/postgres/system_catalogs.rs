@@ -136,6 +136,41 @@ pub(super) async fn unpublished(
     Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
 }
 
+/// The generated columns of a publication's tables that it does not publish, as `TABLE.COLUMN`.
+pub(super) async fn generated_columns(
+    control: &mut PgConnection,
+    publication: &str,
+) -> Result<Vec<String>, String> {
+    // From version 18 on, an administrator's publication can include stored generated columns.
+    let query = format!(
+        "SELECT format('%I.%I.%I', n.nspname, c.relname, a.attname) FROM pg_class c \
+         JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_attribute a ON a.attrelid = c.oid \
+         WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({publication})) \
+         AND a.attgenerated <> '' AND NOT a.attisdropped \
+         AND a.attgenerated::text IS DISTINCT FROM (\
+             SELECT to_jsonb(p) ->> 'pubgencols' FROM pg_publication p WHERE p.pubname = {publication}) \
+         ORDER BY 1",
+        publication = literal(publication)
+    );
+    Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
+}
+
+/// The tables of a publication whose updates are captured under a deferrable primary key. Two rows
+/// can share such a key within a transaction, which a keyed topic cannot express.
+pub(super) async fn deferrable_keys(
+    control: &mut PgConnection,
+    publication: &str,
+) -> Result<Vec<String>, String> {
+    let query = format!(
+        "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \
+         JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_index i ON i.indrelid = c.oid \
+         WHERE i.indisprimary AND NOT i.indimmediate AND c.relreplident = 'f' \
+         AND c.oid IN (SELECT relid FROM pg_get_publication_tables({})) ORDER BY 1",
+        literal(publication)
+    );
+    Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
+}
+
 /// All unlogged tables of the database.
 pub(super) async fn unlogged(control: &mut PgConnection) -> Result<Vec<String>, String> {
     let query = "SELECT format('%I.%I', n.nspname, c.relname) FROM pg_class c \

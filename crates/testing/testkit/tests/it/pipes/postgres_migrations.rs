@@ -337,3 +337,19 @@ fn verify_finds_differences_and_resync_repairs_them() {
         assert!(!is_ok && err.contains(reason), "{err}");
     }
 }
+
+#[test]
+fn empty_arrays_are_copied_and_uncapturable_columns_and_keys_are_named() {
+    let test = Fixture::start(
+        "CREATE TABLE lists (id int PRIMARY KEY, tags text[], counts int[]);
+         CREATE TABLE sums (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);
+         CREATE TABLE ranks (id int PRIMARY KEY DEFERRABLE); ALTER TABLE ranks REPLICA IDENTITY FULL",
+        "INSERT INTO lists VALUES (1, '{}', '{}'), (2, NULL, '{}')",
+        &[],
+    );
+    test.lake(&["lists"]);
+    test.await_lake(&["lists"]);
+
+    test.await_status("db", "running", "changes have no values for public.sums.twice (generated)");
+    test.await_status("db", "running", "copies can lose rows of public.ranks when");
+}
