@@ -2,11 +2,13 @@
 
 First it prints where the store is; then a line of JSON with a table and a query gets a line with the rows.
 A line with `delete` removes that key from the store.
+A line with `download` copies the keys with that prefix into `folder`, and runs its query without a table.
 """
 
 import json
 import logging
 import sys
+from pathlib import Path
 
 import boto3
 import duckdb
@@ -41,6 +43,15 @@ for line in sys.stdin:
         print("{}", flush=True)
         continue
     try:
+        if "download" in asked:
+            listing = store.list_objects_v2(Bucket="lake", Prefix=asked["download"])
+            for entry in listing.get("Contents", []):
+                path = Path(asked["folder"], entry["Key"])
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(store.get_object(Bucket="lake", Key=entry["Key"])["Body"].read())
+            rows = duckdb.sql(asked["sql"]).fetchall()
+            print(json.dumps({"rows": rows}, default=str), flush=True)
+            continue
         scan = StaticTable.from_metadata(asked["table"], properties).scan()
         files = [task.file.file_path for task in scan.plan_files()]
         # PyIceberg reads the files of a store, DuckDB itself those of a folder.

@@ -20,6 +20,7 @@ pub const KINDS: ConnectorTypes = ConnectorTypes {
         sinks::postgres::SINK.kind,
         sinks::opensearch::SINK.kind,
         sinks::file::SINK.kind,
+        sinks::objects::SINK.kind,
         sinks::http::SINK.kind,
         &topic_copier::KIND,
     ],
@@ -33,11 +34,12 @@ const SOURCES: [Source; 6] = [
     sources::postgres::SOURCE,
     sources::generate::SOURCE,
 ];
-const SINKS: [SinkKind; 5] = [
+const SINKS: [SinkKind; 6] = [
     sinks::iceberg::SINK,
     sinks::postgres::SINK,
     sinks::opensearch::SINK,
     sinks::file::SINK,
+    sinks::objects::SINK,
     sinks::http::SINK,
 ];
 

@@ -3,5 +3,6 @@
 pub(crate) mod file;
 pub(crate) mod http;
 pub(crate) mod iceberg;
+pub(crate) mod objects;
 pub(crate) mod opensearch;
 pub(crate) mod postgres;

@@ -11,7 +11,7 @@ pub(crate) mod rename_column;
 mod rest_catalog;
 mod rest_client;
 mod settings;
-mod storage;
+pub(crate) mod storage;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -26,6 +26,7 @@ use keld_tables::{Mode, Record, TypeHint, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::postgres_column_types::SourceTypes;
+pub(crate) use self::settings::declared_columns;
 use self::settings::{KIND, Settings};
 use self::writer::{PartitionBuffer, TableWriter};
 use crate::connector_traits::{

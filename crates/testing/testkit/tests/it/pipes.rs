@@ -9,6 +9,7 @@ mod grpc;
 mod iceberg_engines;
 mod iceberg_sink;
 mod node_crashes;
+mod object_sink;
 mod postgres_authentication;
 mod postgres_cdc_crashes;
 mod postgres_fixture;

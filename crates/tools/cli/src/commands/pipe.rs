@@ -42,7 +42,7 @@ The file has one setting per line:
   step.1=filter .level != trace     a transform: also rename, project, remove, mask, compute, key, enrich, route, class
 
   from=orders                       or read from topics
-  sink=http                         the sink: table, postgres, opensearch, file, http
+  sink=http                         the sink: table, postgres, opensearch, file, objects, http
   sink.url=https://example.com/in
 
   from=orders                       or copy from topic to topic, exactly once

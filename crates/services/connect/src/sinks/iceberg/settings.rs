@@ -10,7 +10,7 @@ use keld_pipes::{Kind, Options, Pipe, PipeDirection, Setting, SettingType};
 use keld_tables::{ColumnRules, Mode, TimeTransform, TypeHint};
 
 use super::rest_client::RestClient;
-use super::storage::Storage;
+use super::storage::{self, Storage};
 use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
 
 pub(super) const KIND: Kind = Kind {
@@ -155,36 +155,11 @@ pub(super) const KIND: Kind = Kind {
             form: SettingType::Text,
             about: "the AWS service, such as glue, for which catalog requests are signed with the S3 key and region",
         },
-        Setting {
-            name: "s3.endpoint",
-            default: Some(""),
-            form: SettingType::Text,
-            about: "the URL of the object store; if empty, Amazon S3 in sink.s3.region",
-        },
-        Setting {
-            name: "s3.region",
-            default: Some("us-east-1"),
-            form: SettingType::Text,
-            about: "the region of the bucket",
-        },
-        Setting {
-            name: "s3.key",
-            default: Some(""),
-            form: SettingType::Text,
-            about: "the access key ID",
-        },
-        Setting {
-            name: "s3.secret",
-            default: Some(""),
-            form: SettingType::Secret,
-            about: "the secret access key",
-        },
-        Setting {
-            name: "s3.session.token",
-            default: Some(""),
-            form: SettingType::Secret,
-            about: "the session token, if the access key is temporary",
-        },
+        storage::S3_ENDPOINT,
+        storage::S3_REGION,
+        storage::S3_KEY,
+        storage::S3_SECRET,
+        storage::S3_SESSION_TOKEN,
         CA_CERTIFICATES,
     ],
 };
@@ -306,15 +281,20 @@ impl Settings {
     }
 }
 
-fn column_rules(options: &Options) -> Result<ColumnRules, String> {
+/// The types in the settings `sink.column.NAME`.
+pub(crate) fn declared_columns(options: &Options) -> Result<BTreeMap<String, TypeHint>, String> {
     let declared = options.all("column.").map(|(name, kind)| match TypeHint::parse(kind) {
         Some(hint) => Ok((name.to_owned(), hint)),
         None => Err(format!("sink.column.{name}={kind} must be one of {}", TypeHint::SYNTAX)),
     });
+    declared.collect()
+}
+
+fn column_rules(options: &Options) -> Result<ColumnRules, String> {
     let transform = TimeTransform::parse(options.text("partition"));
     Ok(ColumnRules {
         mode: if options.text("mode") == "upsert" { Mode::Upsert } else { Mode::Append },
-        declared: declared.collect::<Result<_, _>>()?,
+        declared: declared_columns(options)?,
         is_nested: options.text("nested") == "columns",
         keeps_mismatches: options.text("mismatch") == "other",
         rewrite_bytes_max: i64::try_from(options.number("rewrite.bytes")).unwrap_or(i64::MAX),

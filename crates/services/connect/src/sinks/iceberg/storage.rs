@@ -7,17 +7,52 @@ use std::time::Duration;
 use keld_config::SslOptions;
 use keld_env::Env;
 use keld_object_store::{Backend, ObjectStore, StoreConfig};
-use keld_pipes::Options;
+use keld_pipes::{Options, Setting, SettingType};
 use keld_tables::{DataFile, EncodedFile, FileParts, Projection, relative_path};
 
 use crate::worker_context::AllowedDirectories;
+
+pub(crate) const S3_ENDPOINT: Setting = Setting {
+    name: "s3.endpoint",
+    default: Some(""),
+    form: SettingType::Text,
+    about: "the URL of the object store; if empty, Amazon S3 in sink.s3.region",
+};
+
+pub(crate) const S3_REGION: Setting = Setting {
+    name: "s3.region",
+    default: Some("us-east-1"),
+    form: SettingType::Text,
+    about: "the region of the bucket",
+};
+
+pub(crate) const S3_KEY: Setting = Setting {
+    name: "s3.key",
+    default: Some(""),
+    form: SettingType::Text,
+    about: "the access key ID",
+};
+
+pub(crate) const S3_SECRET: Setting = Setting {
+    name: "s3.secret",
+    default: Some(""),
+    form: SettingType::Secret,
+    about: "the secret access key",
+};
+
+pub(crate) const S3_SESSION_TOKEN: Setting = Setting {
+    name: "s3.session.token",
+    default: Some(""),
+    form: SettingType::Secret,
+    about: "the session token, if the access key is temporary",
+};
 
 /// The timeout of one read or write in the storage of the Iceberg tables. It allows for the
 /// transfer of a large file.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Opens the file store of each Iceberg table that a pipe writes.
-pub(super) struct Storage {
+pub(crate) struct Storage {
     env: Env,
     folders: AllowedDirectories,
     tls: SslOptions,
@@ -26,8 +61,8 @@ pub(super) struct Storage {
 
 /// The files below one table's location. All paths are absolute.
 #[derive(Clone)]
-pub(super) struct TableStore {
-    pub(super) objects: Arc<dyn ObjectStore>,
+pub(crate) struct TableStore {
+    pub(crate) objects: Arc<dyn ObjectStore>,
     pub(super) location: String,
     /// The setting `sink.latest.file`.
     pub(super) has_latest_file: bool,
@@ -36,7 +71,7 @@ pub(super) struct TableStore {
 impl Storage {
     /// Creates the storage of a pipe's Iceberg tables. Fails if the setting `sink.location` is set
     /// but invalid or not allowed.
-    pub(super) async fn new(
+    pub(crate) async fn new(
         env: &Env,
         folders: &AllowedDirectories,
         tls: SslOptions,
@@ -61,7 +96,7 @@ impl Storage {
     }
 
     /// Opens the store at a location, which a catalog may have chosen.
-    pub(super) async fn open(&self, location: &str) -> Result<TableStore, String> {
+    pub(crate) async fn open(&self, location: &str) -> Result<TableStore, String> {
         let (options, location) = (&self.options, location.trim_end_matches('/'));
         let optional = |name: &str| Some(options.text(name)).filter(|text| !text.is_empty());
         let without = |schemes: &[&str]| schemes.iter().find_map(|it| location.strip_prefix(it));

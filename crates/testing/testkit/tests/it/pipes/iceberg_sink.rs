@@ -10,12 +10,12 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 /// A Python process that queries Iceberg tables and runs an S3 server for the test.
-struct Reader {
+pub(super) struct Reader {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
     /// The URL of the S3 server.
-    endpoint: String,
+    pub(super) endpoint: String,
 }
 
 impl Drop for Reader {
@@ -27,7 +27,7 @@ impl Drop for Reader {
 }
 
 impl Reader {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
         let mut command = Command::new(python);
         command.arg(setup::tests_directory().join("python/tables_reader.py"));
@@ -47,7 +47,11 @@ impl Reader {
     }
 
     fn ask(&mut self, table: &str, sql: &str) -> Result<Value, String> {
-        writeln!(self.input, "{}", json!({ "table": table, "sql": sql })).expect("written");
+        self.request(&json!({ "table": table, "sql": sql }))
+    }
+
+    pub(super) fn request(&mut self, request: &Value) -> Result<Value, String> {
+        writeln!(self.input, "{request}").expect("written");
         let told = self.line();
         if told["error"].is_null() { Ok(told) } else { Err(told["error"].to_string()) }
     }

@@ -1,0 +1,278 @@
+//! The `objects` sink: writes records as plain files to an object store, exactly once.
+//!
+//! Records are buffered to avoid small files. `commit_log` stores each partition's offset in one
+//! object with its files.
+
+mod commit_log;
+mod file_format;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use keld_env::Monotonic;
+use keld_object_store::ObjectStore;
+use keld_pipes::{Kind, Setting, SettingType};
+use keld_schemas::Schema;
+use keld_tables::{Record, TypeHint};
+use keld_types::{Offset, TopicPartition};
+
+use self::commit_log::CommitLog;
+use self::file_format::FileLayout;
+use super::iceberg::storage::{self, Storage};
+use crate::connector_traits::{
+    Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
+};
+use crate::schema_decoding::Decoding;
+use crate::sink_positions::{noted_position, position_note};
+use crate::worker_context::CA_CERTIFICATES;
+
+pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
+
+const KIND: Kind = Kind {
+    name: "objects",
+    about: "Writes JSON Lines, CSV or Parquet files to an object store, partitioned by time, exactly once.",
+    settings: &[
+        Setting {
+            name: "location",
+            default: None,
+            form: SettingType::Text,
+            about: "a directory or s3://BUCKET/PREFIX, under which files are stored by topic name",
+        },
+        Setting {
+            name: "format",
+            default: Some("jsonl"),
+            form: SettingType::Word(&["jsonl", "csv", "parquet"]),
+            about: "the file format",
+        },
+        Setting {
+            name: "partition",
+            default: Some("day"),
+            form: SettingType::Word(&["none", "day", "hour"]),
+            about: "the unit of the record timestamp, in UTC, by which files are placed in directories",
+        },
+        Setting {
+            name: "interval.ms",
+            default: Some("60000"),
+            form: SettingType::Number(100, 3_600_000),
+            about: "how long records are buffered before their file is written, in milliseconds",
+        },
+        Setting {
+            name: "fields",
+            default: Some(""),
+            form: SettingType::Text,
+            about: "the top-level fields that a CSV file has, comma separated; required for CSV",
+        },
+        Setting {
+            name: "column.",
+            default: None,
+            form: SettingType::Text,
+            about: "the type of a Parquet column, such as sink.column.total=decimal(10,2); by default inferred for each file",
+        },
+        storage::S3_ENDPOINT,
+        storage::S3_REGION,
+        storage::S3_KEY,
+        storage::S3_SECRET,
+        storage::S3_SESSION_TOKEN,
+        CA_CERTIFICATES,
+    ],
+};
+
+/// Once the sink has buffered this many bytes, it writes all buffers without waiting for the interval.
+const BUFFER_BYTES_MAX: usize = 32 << 20;
+
+/// The estimated memory overhead per buffered record in bytes.
+const RECORD_BYTES: usize = 200;
+
+/// How often a commit is tried before the pipe reports the conflict and backs off.
+const ATTEMPTS_MAX: u32 = 10;
+
+struct ObjectSink {
+    ctx: SinkContext,
+    store: Arc<dyn ObjectStore>,
+    layout: Arc<FileLayout>,
+    /// The most recent registered schema, with the column types that it declares.
+    schema: Option<(Arc<Schema>, Arc<TypeHint>)>,
+    buffers: BTreeMap<TopicPartition, PartitionBuffer>,
+    /// The offsets that are committed to the store, until [`Sink::settle`] returns them.
+    durable: BTreeMap<TopicPartition, Offset>,
+    /// Whether the dead-letter records of the last batch may still be unwritten.
+    has_open_batch: bool,
+}
+
+#[derive(Default)]
+struct PartitionBuffer {
+    /// The ID of the topic that the records come from.
+    topic_id: String,
+    records: Vec<Record>,
+    bytes: usize,
+    /// The offset that follows the last batch.
+    next: i64,
+    /// When the oldest uncommitted batch arrived.
+    since: Option<Monotonic>,
+}
+
+fn open(ctx: SinkContext) -> SinkFuture {
+    Box::pin(async move {
+        let layout = Arc::new(FileLayout::new(&ctx.options)?);
+        let tls = ctx.place.outbound_tls(&ctx.options)?;
+        let storage = Storage::new(&ctx.place.env, &ctx.place.folders, tls, &ctx.options).await?;
+        let store = storage.open(ctx.options.text("location")).await?.objects;
+        // Report wrong credentials before the first record arrives.
+        store.list(commit_log::ROOT, "").await?;
+
+        Ok(Box::new(ObjectSink {
+            ctx,
+            store,
+            layout,
+            schema: None,
+            buffers: BTreeMap::new(),
+            durable: BTreeMap::new(),
+            has_open_batch: false,
+        }) as Box<dyn Sink>)
+    })
+}
+
+impl ObjectSink {
+    fn log(&self, partition: &TopicPartition) -> CommitLog {
+        CommitLog::new(&self.store, &self.ctx.pipe.name, partition)
+    }
+
+    /// Starts an empty buffer, and publishes the files of an interrupted commit.
+    async fn assign(&mut self, partition: &TopicPartition) -> Result<(), String> {
+        let topic = self.ctx.place.client.topic(&partition.topic, false).await;
+        let topic_id = topic.map_err(|error| error.to_string())?.id.to_string();
+        self.log(partition).recover().await?;
+
+        self.durable.remove(partition);
+        self.buffers.insert(partition.clone(), PartitionBuffer { topic_id, ..Default::default() });
+        Ok(())
+    }
+
+    fn hint(&mut self, schema: &Arc<Schema>) -> Arc<TypeHint> {
+        self.schema.take_if(|(known, _)| !Arc::ptr_eq(known, schema));
+        let parse = || (Arc::clone(schema), Arc::new(TypeHint::of_schema(schema)));
+        Arc::clone(&self.schema.get_or_insert_with(parse).1)
+    }
+
+    async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
+        let partition = &batch.partition;
+        let first = batch.items.first().map_or(batch.next.get(), |item| item.offset);
+        // Offsets go back if the topic was recreated without a rebalance.
+        if self.buffers.get(partition).is_none_or(|buffer| first < buffer.next) {
+            self.commit(partition).await?;
+            self.assign(partition).await?;
+        }
+
+        let hints: Vec<_> = batch.schemas.iter().map(|it| Some(self.hint(it.as_ref()?))).collect();
+        let buffer = self.buffers.entry(partition.clone()).or_default();
+        let mut refused = Vec::new();
+        for (index, (item, hint)) in batch.items.iter().zip(hints).enumerate() {
+            match self.layout.record(item) {
+                Ok(record) => {
+                    let headers = record.headers.iter();
+                    let parts = headers.flat_map(|(name, value)| [Some(name), value.as_ref()]);
+                    let parts = parts.chain([record.key.as_ref(), record.value.as_ref()]).flatten();
+                    buffer.bytes += RECORD_BYTES + parts.map(|part| part.len()).sum::<usize>();
+                    buffer.records.push(Record {
+                        partition: partition.partition.get(),
+                        hint,
+                        ..record
+                    });
+                }
+                Err(error) => refused.push((index, error.to_string())),
+            }
+        }
+
+        buffer.next = batch.next.get();
+        buffer.since.get_or_insert(self.ctx.place.env.clock.monotonic());
+        self.has_open_batch = true;
+        Ok(WriteOutcome { refused, is_buffered: true, ..WriteOutcome::default() })
+    }
+
+    /// Commits the buffered records of a partition that the store does not have yet. After an
+    /// error the buffer is unchanged, and the call can be repeated.
+    async fn commit(&mut self, partition: &TopicPartition) -> Result<(), String> {
+        let log = self.log(partition);
+        let env = &self.ctx.place.env;
+        let Some(buffer) = self.buffers.get_mut(partition) else { return Ok(()) };
+
+        for attempt in 0.. {
+            if attempt == ATTEMPTS_MAX {
+                return Err(format!("commits of {partition} keep conflicting with other writers"));
+            }
+            let head = log.recover().await?;
+            let stored = noted_position(&head.position, &buffer.topic_id);
+            let records = buffer.records.iter().filter(|record| record.offset >= stored);
+            let records: Vec<Record> = records.cloned().collect();
+            if records.is_empty() {
+                break;
+            }
+
+            let layout = Arc::clone(&self.layout);
+            let topic = partition.topic.to_string();
+            let token = env.random.next_u64();
+            let files = env.block("encode files", move || layout.files(&topic, records, token));
+            let files = files.await.ok_or("internal error while encoding a file")??;
+            if log.append(&head, position_note(&buffer.topic_id, buffer.next), files).await? {
+                break;
+            }
+        }
+
+        buffer.records = Vec::new();
+        buffer.bytes = 0;
+        if buffer.since.take().is_some() {
+            self.durable.insert(partition.clone(), Offset::new(buffer.next));
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self, is_last: bool) -> Result<Vec<(TopicPartition, Offset)>, String> {
+        if std::mem::take(&mut self.has_open_batch) && is_last {
+            // A commit would move the offsets past records that are in neither destination.
+            return Ok(Vec::new());
+        }
+        let now = self.ctx.place.env.clock.monotonic();
+        let interval = Duration::from_millis(self.ctx.options.number("interval.ms"));
+        let is_full = self.buffers.values().map(|it| it.bytes).sum::<usize>() >= BUFFER_BYTES_MAX;
+        let is_due = |since: Monotonic| is_last || is_full || now >= since + interval;
+        let due = self.buffers.iter().filter(|(_, buffer)| buffer.since.is_some_and(is_due));
+        let due: Vec<TopicPartition> = due.map(|(partition, _)| partition.clone()).collect();
+
+        for partition in due {
+            self.commit(&partition).await?;
+        }
+        Ok(std::mem::take(&mut self.durable).into_iter().collect())
+    }
+}
+
+impl Sink for ObjectSink {
+    fn begin<'a>(
+        &'a mut self,
+        partition: &'a TopicPartition,
+        _note: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.assign(partition))
+    }
+
+    fn leave(&mut self, partitions: &[TopicPartition]) {
+        self.buffers.retain(|partition, _| !partitions.contains(partition));
+        self.durable.retain(|partition, _| !partitions.contains(partition));
+    }
+
+    fn decoding(&self) -> Decoding {
+        Decoding::WITH_DEFAULTS
+    }
+
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
+        Box::pin(async move { Ok(self.buffer(batch).await?) })
+    }
+
+    fn settle(
+        &mut self,
+        is_last: bool,
+    ) -> BoxFuture<'_, Result<Vec<(TopicPartition, Offset)>, String>> {
+        Box::pin(self.flush(is_last))
+    }
+}

@@ -1,0 +1,162 @@
+//! Encodes records as JSON Lines, CSV or Parquet files, and names the files. Does no I/O.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use keld_pipes::{Item, Options};
+use keld_tables::{Record, TypeHint, standalone_file};
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value};
+
+use super::commit_log::OutputFile;
+use crate::sinks::iceberg::declared_columns;
+
+/// The format and the directories of a sink's files.
+pub(super) struct FileLayout {
+    format: Format,
+    /// The `strftime` pattern of a record's directory, with a trailing slash unless it is empty.
+    directory: &'static str,
+}
+
+enum Format {
+    JsonLines,
+    Csv { fields: Vec<String> },
+    Parquet { declared: BTreeMap<String, TypeHint> },
+}
+
+/// The reason why a record goes to the dead-letter topic.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnfitRecord {
+    #[error("a CSV row needs a JSON object as the record's value")]
+    NotAnObject,
+    #[error("the value has none of the fields in sink.fields, which are case-sensitive")]
+    NoFields,
+    #[error("the record's timestamp {0} is not a date: correct it, or set sink.partition=none")]
+    Timestamp(i64),
+}
+
+/// A CSV line. As in PostgreSQL, null is empty and the empty string is `""`.
+fn csv_line(cells: impl Iterator<Item = Option<String>>) -> String {
+    let cell = |cell: Option<String>| match cell {
+        Some(text) if text.is_empty() || text.contains([',', '"', '\n', '\r']) => {
+            format!("\"{}\"", text.replace('"', "\"\""))
+        }
+        plain => plain.unwrap_or_default(),
+    };
+    cells.map(cell).collect::<Vec<_>>().join(",") + "\n"
+}
+
+fn csv_row(item: &Item, fields: &[String]) -> Result<String, UnfitRecord> {
+    let row: Map<String, Value> =
+        serde_json::from_str(&item.text()).map_err(|_| UnfitRecord::NotAnObject)?;
+    if !fields.iter().any(|name| row.contains_key(name)) {
+        return Err(UnfitRecord::NoFields);
+    }
+    Ok(csv_line(fields.iter().map(|name| match row.get(name)? {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    })))
+}
+
+fn json_line(item: &Item) -> String {
+    let text = item.text();
+    match serde_json::from_str::<IgnoredAny>(&text) {
+        // In valid JSON, a line break is only white space.
+        Ok(_) => text.replace(['\n', '\r'], " ") + "\n",
+        Err(_) => format!("{}\n", Value::from(&*text)),
+    }
+}
+
+impl FileLayout {
+    pub(super) fn new(options: &Options) -> Result<Self, String> {
+        let fields: Vec<String> = options.list("fields").map(str::to_owned).collect();
+        let declared = declared_columns(options)?;
+        let name = options.text("format");
+        if fields.is_empty() == (name == "csv") {
+            return Err(
+                "sink.format=csv and sink.fields need each other: set both or neither".to_owned()
+            );
+        }
+        if !declared.is_empty() && name != "parquet" {
+            return Err("sink.column has no effect without sink.format=parquet".to_owned());
+        }
+
+        let format = match name {
+            "csv" => Format::Csv { fields },
+            "parquet" => Format::Parquet { declared },
+            _ => Format::JsonLines,
+        };
+        let directory = match options.text("partition") {
+            "day" => "date=%Y-%m-%d/",
+            "hour" => "date=%Y-%m-%d/hour=%H/",
+            _ => "",
+        };
+        Ok(Self { format, directory })
+    }
+
+    /// Converts an item for buffering. In the text formats, the record's value is its line.
+    pub(super) fn record(&self, item: &Item) -> Result<Record, UnfitRecord> {
+        let time_ms = item.timestamp_ms;
+        if !self.directory.is_empty() && Timestamp::from_millisecond(time_ms).is_err() {
+            return Err(UnfitRecord::Timestamp(time_ms));
+        }
+
+        let record = Record { offset: item.offset, time_ms, ..Record::default() };
+        let line = match &self.format {
+            Format::JsonLines => json_line(item),
+            Format::Csv { fields } => csv_row(item, fields)?,
+            Format::Parquet { .. } => {
+                let key = item.key.clone();
+                return Ok(Record {
+                    key,
+                    value: item.bytes(),
+                    headers: item.headers.clone(),
+                    ..record
+                });
+            }
+        };
+        Ok(Record { value: Some(Bytes::from(line)), ..record })
+    }
+
+    /// Encodes the records of one partition as one file per directory. `token` keeps the names apart
+    /// from those of another pipe, or of an earlier topic of this name.
+    pub(super) fn files(
+        &self,
+        topic: &str,
+        records: Vec<Record>,
+        token: u64,
+    ) -> Result<Vec<OutputFile>, String> {
+        let mut directories: BTreeMap<String, Vec<Record>> = BTreeMap::new();
+        for record in records {
+            let time = Timestamp::from_millisecond(record.time_ms).unwrap_or_default();
+            directories.entry(time.strftime(self.directory).to_string()).or_default().push(record);
+        }
+
+        let mut files = Vec::new();
+        for (directory, records) in directories {
+            let Some(&Record { partition, offset, .. }) = records.first() else { continue };
+            let (extension, content) = match &self.format {
+                Format::JsonLines => ("jsonl", join_lines(String::new(), &records)),
+                Format::Csv { fields } => {
+                    ("csv", join_lines(csv_line(fields.iter().cloned().map(Some)), &records))
+                }
+                Format::Parquet { declared } => {
+                    ("parquet", standalone_file(declared.clone(), records)?)
+                }
+            };
+            let name = format!("{partition:05}-{offset:020}-{token:016x}.{extension}");
+            files.push((format!("{topic}/{directory}{name}"), content));
+        }
+        Ok(files)
+    }
+}
+
+fn join_lines(header: String, records: &[Record]) -> Vec<u8> {
+    let mut content = header.into_bytes();
+    for line in records.iter().filter_map(|record| record.value.as_ref()) {
+        content.extend_from_slice(line);
+    }
+    content
+}

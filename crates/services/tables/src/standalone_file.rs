@@ -1,0 +1,33 @@
+//! Encodes records as one Parquet file that belongs to no table.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::column_mapping::{ColumnRules, Evolution, Layout};
+use crate::error::TableError;
+use crate::row_encoding::write_data_files;
+use crate::row_stages::{PendingRow, Record, Row};
+use crate::table::Table;
+use crate::type_hints::TypeHint;
+use crate::upsert::StoredValues;
+
+/// Encodes `records`, which are from one partition, with the columns of a new table in append mode.
+/// A value that does not fit its `declared` type goes to the column `_other`.
+pub fn standalone_file(
+    declared: BTreeMap<String, TypeHint>,
+    records: Vec<Record>,
+) -> Result<Vec<u8>, TableError> {
+    let rules =
+        ColumnRules { declared, is_nested: true, keeps_mismatches: true, ..ColumnRules::default() };
+    let layout = Layout::new(&Arc::new(rules), &Arc::new(Table::new("/standalone")))?;
+    let row = |record| PendingRow::from(Arc::new(Row { record, change: None }));
+    let rows: Vec<PendingRow> = records.into_iter().map(row).collect();
+
+    let (Evolution::Extended(schema) | Evolution::Replaced(schema)) = layout.evolve(&rows);
+    let files =
+        write_data_files(&layout, &layout.change(schema)?, &rows, &StoredValues::default(), "")?;
+    match <[_; 1]>::try_from(files) {
+        Ok([file]) => Ok(file.bytes),
+        Err(_) => Err(TableError::Encode("the records are not from one partition".to_owned())),
+    }
+}
