@@ -52,7 +52,9 @@ impl PostgresPipe {
         let (options, from) = match &pipe.way {
             _ if pipe.kind().name != "postgres" => return None,
             PipeDirection::In { options, .. } => (options, None),
-            PipeDirection::Out { options, from, .. } => (options, Some(from.clone())),
+            PipeDirection::Out { options, .. } => {
+                (options, Some(pipe.consumed_topics().map(str::to_owned).collect()))
+            }
         };
         Some(Self { name: pipe.name.clone(), options: options.clone(), from })
     }

@@ -21,6 +21,7 @@ use crate::source_writer::SourceWriter;
 use crate::sources::file::with_topic_schema;
 use crate::task_scope::TaskScope;
 use crate::topic_copier;
+use crate::topic_patterns::TopicMatcher;
 use crate::worker_context::WorkerContext;
 
 /// The poll timeout of the consumer whose group membership elects the one node that runs a source.
@@ -72,8 +73,8 @@ async fn until_permitted(job: &PipeContext) {
     }
 }
 
-/// Runs a pipe once. Returns the error if it failed, or `None` if it was cancelled or its owner
-/// lost a permission.
+/// Runs a pipe once. Returns the error if it failed, or `None` if it was cancelled, its owner
+/// lost a permission, or its topics changed.
 async fn attempt(job: &PipeContext) -> Option<String> {
     let scope = TaskScope::default();
     let place = WorkerContext { env: scope.env(&job.place.env), ..job.place.clone() };
@@ -93,9 +94,24 @@ async fn attempt(job: &PipeContext) -> Option<String> {
     tokio::select! {
         biased;
         never = stop_when_denied, if job.permissions.is_limited() => never,
-        ended = AssertUnwindSafe(once(&job)).catch_unwind() => {
+        ended = AssertUnwindSafe(with_matching_topics(&job)).catch_unwind() => {
             ended.unwrap_or_else(|_panic| Some("internal error: see the node's log".to_owned()))
         }
+    }
+}
+
+/// Runs a pipe once, on the topics that its patterns match.
+async fn with_matching_topics(job: &PipeContext) -> Option<String> {
+    let Some(matcher) = TopicMatcher::of(job) else { return Box::pin(once(job)).await };
+    let pipe = match job.end.run_until_cancelled(matcher.resolve()).await? {
+        Ok(pipe) => Arc::new(pipe),
+        Err(reason) => return Some(reason),
+    };
+    let resolved = PipeContext { pipe, ..job.clone() };
+    tokio::select! {
+        biased;
+        never = matcher.restart_on_change(&resolved.pipe) => match never {},
+        ended = Box::pin(once(&resolved)) => ended,
     }
 }
 

@@ -193,7 +193,7 @@ pub enum PipeDirection {
     },
     /// A sink pipe, which consumes topics and writes their records to an external system.
     Out {
-        /// The topics that the sink pipe consumes.
+        /// The topics that the sink pipe consumes, or patterns for them: see [`Pipe::with_topics`].
         from: Vec<String>,
         /// The type of the pipe's sink, such as `http` or `postgres`.
         kind: &'static Kind,
@@ -233,6 +233,9 @@ const COMMON: [&str; 11] = [
     OWNER_SETTING,
     "step.",
 ];
+
+/// The character that stands for any characters in a pattern of `from`.
+pub(crate) const WILDCARD: char = '*';
 
 /// The name of the sink that writes to the topic in `to`.
 const TOPIC_SINK: &str = "topic";
@@ -276,6 +279,10 @@ impl Pipe {
                     return Err(ConfigError::NoInputTopics);
                 }
                 if kind.name == TOPIC_SINK {
+                    if let Some(pattern) = from.iter().find(|topic| topic.contains(WILDCARD)) {
+                        let expected = "must name each topic in a pipe that has `to`".to_owned();
+                        return Err(invalid_value("from", pattern, expected));
+                    }
                     let about = "the topic to write to";
                     let missing = || ConfigError::Missing { key: "to".to_owned(), about };
                     check_topic(get("to").ok_or_else(missing)?, "to")?;
@@ -555,7 +562,12 @@ fn check_name(name: &str) -> Result<(), ConfigError> {
 
 fn topics(text: &str) -> Result<Vec<String>, ConfigError> {
     let topics = text.split(',').map(str::trim).filter(|topic| !topic.is_empty());
-    topics.map(|topic| check_topic(topic, "from").map(|()| topic.to_owned())).collect()
+    // A pattern is valid if the names that it stands for are.
+    let check = |topic: &str| match topic.contains(WILDCARD) {
+        true => check_topic(&topic.replace(WILDCARD, "x"), "from"),
+        false => check_topic(topic, "from"),
+    };
+    topics.map(|topic| check(topic).map(|()| topic.to_owned())).collect()
 }
 
 /// Validates a topic name. Internal topics, which start with `__`, are rejected.

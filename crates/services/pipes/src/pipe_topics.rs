@@ -4,11 +4,50 @@ use std::collections::BTreeSet;
 
 use crate::error::ConfigError;
 use crate::event_priority_class::Classes;
-use crate::pipe::{CLASS, Pipe, PipeDirection};
+use crate::pipe::{CLASS, Pipe, PipeDirection, WILDCARD};
 use crate::transform::Transform;
 
+fn matches(pattern: &str, topic: &str) -> bool {
+    let Some((first, rest)) = pattern.split_once(WILDCARD) else { return false };
+    let (middle, last) = rest.rsplit_once(WILDCARD).unwrap_or(("", rest));
+    let between = topic.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    let Some(mut text) = between else { return false };
+    for part in middle.split(WILDCARD) {
+        let Some((_, after)) = text.split_once(part) else { return false };
+        text = after;
+    }
+    true
+}
+
 impl Pipe {
-    /// The topics that the pipe consumes or looks values up in.
+    /// The patterns in `from`.
+    pub fn topic_patterns(&self) -> impl Iterator<Item = &str> {
+        self.input_entries().filter(|entry| entry.contains(WILDCARD))
+    }
+
+    /// Whether `from` names `topic` or has a pattern for it. No pattern matches the pipe's own
+    /// dead-letter topic, or an internal topic, whose name starts with an underscore.
+    pub fn consumes(&self, topic: &str) -> bool {
+        let may_match = !topic.starts_with('_') && topic != self.errors;
+        self.consumed_topics().any(|name| name == topic)
+            || may_match && self.topic_patterns().any(|pattern| matches(pattern, topic))
+    }
+
+    /// Returns the pipe with its patterns replaced by those of `topics` that they match.
+    pub fn with_topics<'a>(&self, topics: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut names: Vec<String> = self.consumed_topics().map(str::to_owned).collect();
+        let matched: BTreeSet<&str> = topics.into_iter().filter(|it| self.consumes(it)).collect();
+        let is_named = |topic: &str| self.consumed_topics().any(|name| name == topic);
+        names.extend(matched.into_iter().filter(|it| !is_named(it)).map(str::to_owned));
+
+        let mut pipe = self.clone();
+        if let PipeDirection::Out { from, .. } = &mut pipe.way {
+            *from = names;
+        }
+        pipe
+    }
+
+    /// The topics that the pipe consumes or looks values up in, without patterns.
     pub fn input_topics(&self) -> BTreeSet<&str> {
         self.consumed_topics().chain(self.lookup_topics()).collect()
     }
@@ -38,7 +77,12 @@ impl Pipe {
         topics
     }
 
-    fn consumed_topics(&self) -> impl Iterator<Item = &str> {
+    /// The topics that `from` names, without patterns.
+    pub fn consumed_topics(&self) -> impl Iterator<Item = &str> {
+        self.input_entries().filter(|entry| !entry.contains(WILDCARD))
+    }
+
+    fn input_entries(&self) -> impl Iterator<Item = &str> {
         let from = match &self.way {
             PipeDirection::In { .. } => &[][..],
             PipeDirection::Out { from, .. } => from,
@@ -70,5 +114,24 @@ impl Pipe {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_matches_any_characters_and_a_dot_only_itself() {
+        for (pattern, topic, expected) in [
+            ("db.*", "db.public.orders", true),
+            ("db.*", "dbx.orders", false),
+            ("*.orders", "db.orders.old", false),
+            ("a*b*c", "a-b-c", true),
+            ("a*b*c", "a-c", false),
+            ("ab*ba", "aba", false),
+        ] {
+            assert_eq!(matches(pattern, topic), expected, "{pattern} {topic}");
+        }
     }
 }

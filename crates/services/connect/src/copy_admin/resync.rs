@@ -101,8 +101,8 @@ fn check_pipes(state: &State, source: &SourceTable) -> Result<(), CopyError> {
     }
 
     for sink in postgres_pipes(state) {
-        if let PipeDirection::Out { from, options, .. } = &sink.way
-            && from.contains(&source.topic)
+        if let PipeDirection::Out { options, .. } = &sink.way
+            && sink.consumes(&source.topic)
             && !options.is("snapshot.delete")
         {
             return Err(CopyError::Refused(format!(

@@ -116,7 +116,7 @@ impl CopyPair {
             definition.ok_or_else(|| refused("it does not exist; see `keld pipe list`"))?;
         let sink = Pipe::parse(name, &definition.settings, KINDS);
         let sink = sink.map_err(|error| refused(&error.to_string()))?;
-        let PipeDirection::Out { from, kind, .. } = &sink.way else {
+        let PipeDirection::Out { kind, .. } = &sink.way else {
             return Err(refused("it is a source; name the postgres sink that writes the copy"));
         };
         if kind.name != "postgres" {
@@ -129,9 +129,14 @@ impl CopyPair {
         }
 
         let mut tables = source_tables(client, &state).await?;
+        let resolved = sink.with_topics(tables.iter().map(|table| table.topic.as_str()));
+        let from: Vec<String> = resolved.consumed_topics().map(str::to_owned).collect();
+        if from.is_empty() {
+            return Err(refused("`from` matches no topic of a postgres source"));
+        }
         let target = |topic: &str| table_name(options(&sink).text("table"), topic);
         let mut pairs = Vec::new();
-        for topic in from {
+        for topic in &from {
             let mut found: Vec<_> = tables.extract_if(.., |it| it.topic == *topic).collect();
             if only.is_some_and(|only| only != topic && !found.iter().any(|it| it.is_named(only))) {
                 continue;

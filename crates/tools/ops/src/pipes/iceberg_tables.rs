@@ -19,6 +19,10 @@ pub async fn rename_column(
     let PipeDirection::Out { from: topics, .. } = &pipe.way else {
         return Err(Failure::failed(format!("pipe {} is a source and has no table", pipe.name)));
     };
+    if topic.is_none() && pipe.topic_patterns().next().is_some() {
+        return Err(Failure::failed(format!("pipe {} has a pattern in `from`", pipe.name))
+            .with_hint("name each table's topic with --topic"));
+    }
     let mut renamed = Vec::new();
     for topic in topic.map_or_else(|| topics.clone(), |topic| vec![topic]) {
         let rename = ColumnRename { topic, from: from.to_owned(), to: to.to_owned() };

@@ -81,8 +81,11 @@ pub async fn test_sample(
     let pipe = Pipe::parse(name, &settings, pipes.kinds()).map_err(Failure::failed)?;
     pipe.check_classes(&classes).map_err(Failure::failed)?;
     let items = match &pipe.way {
-        PipeDirection::Out { from, .. } if sample.trim().is_empty() => {
-            newest_items(admin, from.first().map_or("", String::as_str)).await?
+        PipeDirection::Out { .. } if sample.trim().is_empty() => {
+            let topic = pipe.consumed_topics().next().map(str::to_owned).ok_or_else(|| {
+                Failure::failed("`from` has only patterns").with_hint("enter a sample")
+            })?;
+            newest_items(admin, &topic).await?
         }
         _ => {
             let now_ns = env.clock.wall_ms().saturating_mul(1_000_000);

@@ -2,7 +2,7 @@
 
 use keld_client::Admin;
 use keld_connect::KINDS;
-use keld_pipes::{Item, LookupTables, Pipe, PipeDirection, Transform};
+use keld_pipes::{Item, LookupTables, Pipe, Transform};
 
 use super::test_with_sample::newest_items;
 use super::validation::NewPipe;
@@ -43,10 +43,11 @@ pub async fn new_pipe_warnings(admin: &Admin, new: &NewPipe) -> Vec<String> {
     }
     let can_be_tried =
         pipe.steps.iter().any(Transform::is_protective) && pipe.lookup_topics().next().is_none();
-    let items = match &pipe.way {
-        PipeDirection::Out { from, .. } if can_be_tried => {
+    let first = pipe.consumed_topics().next();
+    let items = match first {
+        Some(topic) if can_be_tried => {
             // The topic may not exist yet.
-            newest_items(admin, from.first().map_or("", String::as_str)).await.unwrap_or_default()
+            newest_items(admin, topic).await.unwrap_or_default()
         }
         _ => Vec::new(),
     };

@@ -57,8 +57,8 @@ pub async fn rename_table_column(
     rename: &ColumnRename,
 ) -> Result<RenamedColumn, RenameError> {
     let options = match &pipe.way {
-        PipeDirection::Out { from, kind, options }
-            if kind.name == KIND.name && from.contains(&rename.topic) =>
+        PipeDirection::Out { kind, options, .. }
+            if kind.name == KIND.name && pipe.consumes(&rename.topic) =>
         {
             options
         }

@@ -353,3 +353,21 @@ fn empty_arrays_are_copied_and_uncapturable_columns_and_keys_are_named() {
     test.await_status("db", "running", "changes have no values for public.sums.twice (generated)");
     test.await_status("db", "running", "copies can lose rows of public.ranks when");
 }
+
+#[test]
+fn a_new_table_joins_a_sink_whose_pattern_matches_it() {
+    let test = Fixture::start(
+        "CREATE TABLE shop_a (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY)",
+        "INSERT INTO shop_a VALUES (1); INSERT INTO other VALUES (1)",
+        &[],
+    );
+    let sink = test.database.sink_settings("copy");
+    let more = ["from=db.*.shop_*", "sink.auto.create=true"];
+    create(&test.node, "copy", &[&sink.each_ref().map(String::as_str)[..], &more].concat());
+    test.await_copies(&["shop_a"]);
+
+    test.database.sql("CREATE TABLE shop_b (id int PRIMARY KEY); INSERT INTO shop_b VALUES (2)");
+    test.await_copies(&["shop_b"]);
+    assert_eq!(test.database.ask_in("copy", "SELECT * FROM other"), Ok(String::new()));
+    assert_eq!(test.keld(&["pipe", "verify", "copy"]).matches("equal").count(), 2);
+}

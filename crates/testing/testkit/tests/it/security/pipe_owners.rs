@@ -77,6 +77,10 @@ fn a_pipe_stops_and_resumes_with_the_permissions_of_its_owner() {
         await_status(pipe, "failed", problem);
     }
 
+    // A pattern does not match the topics that the owner may not read.
+    anna(&words("pipe create anna-6 -c from=sal* -c sink=file -c sink.folder=/unused"));
+    await_status("anna-6", "running", "`from` matches no topic");
+
     // Neither a replacement nor a handwritten record borrows the administrator's permissions.
     anna(&words("pipe create by-admin --replace -c from=salaries -c to=anna-copy"));
     await_status("by-admin", "failed", "owner User:anna lacks READ on topic salaries");
