@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use keld_client::{Admin, Client, ClientError, SharedLog};
+use keld_record::Record;
 use keld_types::{GroupId, Offset, TopicName, TopicPartition};
 
 /// The fetch size with which to look for an unprocessed record. One batch is enough.
@@ -34,7 +35,19 @@ impl TopicEnds {
         &mut self,
         client: &Client,
         group: &GroupId,
+        stored: BTreeMap<TopicPartition, Offset>,
+    ) -> Result<bool, ClientError> {
+        self.are_passed(client, group, stored, |_| true).await
+    }
+
+    /// Like [`Self::are_reached`], but a partition also counts as passed if `is_awaited` is false
+    /// for its next record.
+    pub(crate) async fn are_passed(
+        &mut self,
+        client: &Client,
+        group: &GroupId,
         mut stored: BTreeMap<TopicPartition, Offset>,
+        is_awaited: impl Fn(&Record) -> bool + Send + Sync,
     ) -> Result<bool, ClientError> {
         if self.0.is_empty() {
             return Ok(true);
@@ -49,7 +62,7 @@ impl TopicEnds {
         while let Some((partition, end)) = self.0.first_key_value() {
             let log = SharedLog::sharing(client, partition.clone(), PROBE_BYTES);
             let next = stored.get(partition).copied().unwrap_or(Offset::ZERO);
-            if next < *end && has_records(&log, next, *end).await? {
+            if next < *end && has_records(&log, next, *end, &is_awaited).await? {
                 return Ok(false);
             }
             self.0.pop_first();
@@ -58,13 +71,26 @@ impl TopicEnds {
     }
 }
 
-/// Whether the offsets from `next` to `end` may hold more than transaction markers and aborted
-/// records. An open transaction counts as records.
-async fn has_records(log: &SharedLog, next: Offset, end: Offset) -> Result<bool, ClientError> {
+/// Whether the first committed record from `next` to `end` is awaited. An open transaction counts as
+/// such a record.
+async fn has_records(
+    log: &SharedLog,
+    next: Offset,
+    end: Offset,
+    is_awaited: &(impl Fn(&Record) -> bool + Sync),
+) -> Result<bool, ClientError> {
     let mut next = next.max(log.start().await?);
     while next < end {
         let read = log.stored_batches(next).await?;
-        if !read.batches.is_empty() || read.next == next {
+        for batch in &read.batches {
+            // The sink's own read reports a damaged batch.
+            let Ok(records) = batch.records() else { return Ok(true) };
+            if let Some(record) = records.map_while(Result::ok).find(|record| record.offset >= next)
+            {
+                return Ok(record.offset < end && is_awaited(&record));
+            }
+        }
+        if read.next == next {
             return Ok(true);
         }
         next = read.next;

@@ -1,8 +1,8 @@
 //! Tracks a repeated snapshot of the source table, which replaces the rows of an upsert table.
 //!
 //! The earlier rows stay until the snapshot is complete, so that queries see a whole table. Then
-//! every row from before the snapshot's first offset in its partition is deleted. A partition that
-//! lags loses its rows early, and gets them again.
+//! every row from before the snapshot's first offset in its partition is deleted. The sink holds
+//! the snapshot's end back while other partitions have rows of it.
 
 use std::collections::BTreeMap;
 use std::fmt;

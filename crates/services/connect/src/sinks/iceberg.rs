@@ -11,6 +11,7 @@ pub(crate) mod rename_column;
 mod rest_catalog;
 mod rest_client;
 mod settings;
+mod snapshot_gate;
 pub(crate) mod storage;
 mod writer;
 
@@ -28,6 +29,7 @@ use keld_types::{Offset, TopicName, TopicPartition};
 use self::postgres_column_types::SourceTypes;
 pub(crate) use self::settings::declared_columns;
 use self::settings::{KIND, Settings};
+use self::snapshot_gate::SnapshotGate;
 use self::writer::{PartitionBuffer, TableWriter};
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
@@ -74,6 +76,7 @@ struct TableSink {
 struct BufferedTable {
     writer: TableWriter,
     source_types: SourceTypes,
+    snapshot_gate: SnapshotGate,
     partitions: BTreeMap<TopicPartition, PartitionBuffer>,
     /// The number of partitions of the topic, including those of other nodes.
     partition_count: usize,
@@ -160,6 +163,7 @@ impl TableSink {
             Entry::Vacant(entry) => entry.insert(BufferedTable {
                 writer: TableWriter::open(&self.settings, partition.topic.as_str()).await?,
                 source_types: SourceTypes::default(),
+                snapshot_gate: SnapshotGate::default(),
                 partitions: BTreeMap::new(),
                 partition_count,
                 since: None,
@@ -216,6 +220,15 @@ impl TableSink {
             Mode::Upsert => table.source_types.hint(&self.client, batch).await?,
             Mode::Append => None,
         };
+        let mut waiting = None;
+        if self.settings.rules.mode == Mode::Upsert && table.partition_count > 1 {
+            let buffers = table.partitions.iter();
+            let buffered = buffers.map(|(at, it)| (at.clone(), Offset::new(it.next))).collect();
+            let gate = &mut table.snapshot_gate;
+            let found =
+                gate.first_waiting(&self.client, &self.settings.group, batch, buffered).await;
+            waiting = found.map_err(|error| error.to_string())?;
+        }
         let layout = table.writer.layout().await?;
         let buffer = table.partitions.get_mut(&batch.partition).ok_or_else(unassigned)?;
         if std::mem::take(&mut buffer.must_rewind) {
@@ -234,7 +247,12 @@ impl TableSink {
         }
 
         let mut refused = Vec::new();
+        let mut next = batch.next.get();
         for (index, (item, hint)) in batch.items.iter().zip(hints).enumerate() {
+            if waiting == Some(index) {
+                next = item.offset;
+                break;
+            }
             if item.offset < buffer.next {
                 continue;
             }
@@ -255,10 +273,12 @@ impl TableSink {
                 Err(error) => refused.push((index, error.to_string())),
             }
         }
-        (buffer.next, buffer.is_dirty) = (buffer.next.max(batch.next.get()), true);
+        (buffer.next, buffer.is_dirty) = (buffer.next.max(next), true);
         table.since.get_or_insert(self.settings.env.clock.monotonic());
         self.has_open_batch = true;
-        Ok(WriteOutcome { refused, is_buffered: true, ..WriteOutcome::default() })
+        let reason = "other partitions have rows of the snapshot that this record ends";
+        let deferred = waiting.map(|index| (index, reason.to_owned()));
+        Ok(WriteOutcome { refused, deferred, is_buffered: true, ..WriteOutcome::default() })
     }
 
     /// Commits the buffered rows of each Iceberg table whose commit interval has elapsed, or of all

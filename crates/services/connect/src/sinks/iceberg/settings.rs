@@ -8,9 +8,11 @@ use keld_config::SslOptions;
 use keld_env::Env;
 use keld_pipes::{Kind, Options, Pipe, PipeDirection, Setting, SettingType};
 use keld_tables::{ColumnRules, Mode, TimeTransform, TypeHint};
+use keld_types::GroupId;
 
 use super::rest_client::RestClient;
 use super::storage::{self, Storage};
+use crate::pipe_context::group_id;
 use crate::worker_context::{AllowedDirectories, CA_CERTIFICATES};
 
 pub(super) const KIND: Kind = Kind {
@@ -170,6 +172,8 @@ pub(super) struct Settings {
     pub(super) env: Env,
     /// The name prefix of the table properties that store this pipe's offsets.
     pub(super) offset_prefix: String,
+    /// The pipe's consumer group.
+    pub(super) group: GroupId,
     pub(super) rules: Arc<ColumnRules>,
     pub(super) interval: Duration,
     pub(super) file_bytes_max: i64,
@@ -253,6 +257,7 @@ impl Settings {
         Ok(Self {
             env: env.clone(),
             offset_prefix: format!("keld.{}.", pipe.name),
+            group: group_id(pipe),
             rules,
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),

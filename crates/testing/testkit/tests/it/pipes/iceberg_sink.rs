@@ -190,3 +190,45 @@ fn typed(node: &TestNode, folder: &Path) -> String {
     keld(node, &["produce", &topic, "--value-format", "avro"], record).expect("written");
     topic
 }
+
+#[test]
+fn the_end_of_a_repeated_snapshot_waits_for_a_lagging_partition() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path());
+    keld(&node, &["topic", "create", "t", "--partitions", "2"], "").expect("created");
+    let produce = |partition: &str, ids: std::ops::Range<usize>, headers: &[&str]| {
+        let lines: String = ids.map(|id| format!("{id}\t{}\n", json!({ "id": id }))).collect();
+        let words = ["produce", "t", "-p", partition, "--key-delimiter", "\t"];
+        keld(&node, &[&words[..], headers].concat(), &lines).expect("written");
+    };
+    // The number of rows after each commit.
+    let await_rows = |expected: i64| {
+        eventually(&format!("the table has {expected} rows"), || {
+            let metadata = std::fs::read(folder.path().join("t/metadata/latest.metadata.json"));
+            let metadata = metadata.map_err(|error| error.to_string())?;
+            let metadata: Value = serde_json::from_slice(&metadata).expect("JSON");
+            let rows = |snapshot: &Value| {
+                let total = |name: &str| snapshot["summary"][name].as_str()?.parse::<i64>().ok();
+                total("total-records").expect("a total")
+                    - total("total-position-deletes").unwrap_or(0)
+            };
+            let rows: Vec<i64> =
+                metadata["snapshots"].as_array().into_iter().flatten().map(rows).collect();
+            if rows.last() == Some(&expected) { Ok(rows) } else { Err(format!("{rows:?}")) }
+        })
+    };
+    produce("0", 0..2, &[]);
+    produce("1", 2..4000, &[]);
+    let location = format!("sink.location={}", folder.path().display());
+    let settings = ["from=t", "sink=table", "sink.mode=upsert", "sink.interval.ms=100", &location];
+    create(&node, "lake", &settings);
+    let commits = await_rows(4000).len();
+
+    // The snapshot lacks row 0. Its end arrives long before partition 1 has been read.
+    keld(&node, &["pipe", "pause", "lake"], "").expect("paused");
+    produce("1", 2..4000, &["-H", "__keld.snapshot=1", "-H", "__keld.snapshot.continues=true"]);
+    produce("0", 1..2, &["-H", "__keld.snapshot=1"]);
+    keld(&node, &["pipe", "resume", "lake"], "").expect("resumed");
+    let rows = await_rows(3999);
+    assert!(rows[commits..].iter().all(|rows| *rows >= 3999), "{rows:?}");
+}
