@@ -1,7 +1,7 @@
 //! Sets the configs that an application needs on its own topics, also on those that exist already.
 //!
-//! A config that is set on a topic is never changed. A cluster may refuse the change, which is only
-//! logged, because most applications never reach the cluster's defaults.
+//! A config that the user has set on a topic is never changed. A cluster may refuse the change,
+//! which is only logged, because most applications never reach the cluster's defaults.
 
 use keld_client::{
     Admin, Client, ClientError, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceType,
@@ -15,20 +15,29 @@ const TOPIC_SOURCE: i8 = 1;
 /// Config names and values by topic.
 pub(super) type RequiredConfigs = BTreeMap<TopicName, Vec<(&'static str, String)>>;
 
-pub(super) async fn apply(client: &Client, required: RequiredConfigs) {
-    if let Err(error) = try_apply(client, required).await {
-        tracing::warn!(%error, "internal topics keep the cluster's limits on records");
+/// `retentions` holds the values of `retention.ms` that come from the library, not from the user.
+pub(super) async fn apply(
+    client: &Client,
+    required: RequiredConfigs,
+    retentions: &BTreeMap<TopicName, String>,
+) {
+    if let Err(error) = try_apply(client, required, retentions).await {
+        tracing::warn!(%error, "internal topics keep their limits on record size and retention");
     }
 }
 
-async fn try_apply(client: &Client, required: RequiredConfigs) -> Result<(), ClientError> {
+async fn try_apply(
+    client: &Client,
+    required: RequiredConfigs,
+    retentions: &BTreeMap<TopicName, String>,
+) -> Result<(), ClientError> {
     let admin = Admin::new(client.clone());
     let resource = |name: &TopicName| ConfigResource::new(ConfigResourceType::Topic, name.as_str());
     let resources: Vec<ConfigResource> = required.keys().map(resource).collect();
     let mut described = admin.describe_configs(&resources, false, false).await?;
 
     let mut changes = BTreeMap::new();
-    for (resource, configs) in resources.into_iter().zip(required.into_values()) {
+    for (resource, (topic, configs)) in resources.into_iter().zip(required) {
         let entries = match described.remove(&resource) {
             Some(Ok(entries)) => entries,
             Some(Err(error)) => {
@@ -38,7 +47,11 @@ async fn try_apply(client: &Client, required: RequiredConfigs) -> Result<(), Cli
             None => continue,
         };
         for (name, value) in configs {
-            if entries.iter().any(|entry| entry.name == name && must_change(entry, &value)) {
+            let is_outdated = |entry: &ConfigEntry| match name {
+                "retention.ms" => entry.value.as_deref() == retentions.get(&topic).map(|it| &**it),
+                _ => must_change(entry, &value),
+            };
+            if entries.iter().any(|entry| entry.name == name && is_outdated(entry)) {
                 let change = (name.to_owned(), ConfigOperation::Set(value));
                 changes.entry(resource.clone()).or_insert_with(Vec::new).push(change);
             }

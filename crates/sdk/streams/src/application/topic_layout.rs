@@ -13,10 +13,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// The extra retention of a window store's changelog topic, beyond the store's own retention, as in
-/// Kafka Streams. The margin is needed because topics expire records by wall-clock time, while
-/// windows expire by stream time.
-const CHANGELOG_EXTRA_MS: i64 = 24 * 60 * 60 * 1000;
+/// How long a changelog keeps a record after its entry has expired, as in Kafka Streams. It exceeds
+/// the age of any usable snapshot, so a restore from one misses no tombstone.
+pub(super) const CHANGELOG_EXTRA_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Identifies a task: one partition of one subtopology.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -163,7 +162,8 @@ impl Layout {
         // This comes before any topic is created, so that a refused start changes nothing.
         manifest::check_and_update(&client, settings, layout.store_records(&known)).await?;
         layout.create_topics(client.clone(), settings).await?;
-        topic_configs::apply(&client, layout.required_configs(settings)).await;
+        let required = layout.required_configs(settings);
+        topic_configs::apply(&client, required, &layout.wall_clock_retentions()).await;
         Ok(layout)
     }
 
@@ -246,10 +246,27 @@ impl Layout {
             }
         }
 
+        for log in self.wall_clock_retentions().into_keys() {
+            configs.entry(log).or_default().push(("retention.ms", "-1".to_owned()));
+        }
+
         if settings.dead_letters.is_none() {
             configs.insert(self.dead_letters.clone(), vec![size]);
         }
         configs
+    }
+
+    /// The changelogs whose entries expire, with the `retention.ms` that [`Self::for_broker`] gives
+    /// them. That value would delete the live windows of a backfill, so the application replaces it
+    /// with unlimited retention, and trims these topics itself.
+    fn wall_clock_retentions(&self) -> BTreeMap<TopicName, String> {
+        let stores = self.plan.stores.iter().zip(&self.logs);
+        let stores = stores.filter(|(store, _)| store.log == Log::Changelog);
+        let retentions = stores.filter_map(|(store, log)| {
+            let retention = store.shape.kind.retention()?.saturating_add(CHANGELOG_EXTRA_MS);
+            Some((log.clone(), retention.to_string()))
+        });
+        retentions.collect()
     }
 
     /// The repartition and changelog topics.
@@ -344,7 +361,11 @@ impl Layout {
         for topic in &mut wanted {
             topic.replication_factor = settings.replication_factor;
         }
-        wanted.extend(self.internal().cloned());
+        let trimmed = self.wall_clock_retentions();
+        wanted.extend(self.internal().map(|topic| match trimmed.contains_key(&topic.name) {
+            true => topic.clone().with_config("retention.ms", "-1"),
+            false => topic.clone(),
+        }));
         let names = wanted.iter().map(|topic| topic.name.clone());
         let known = client.refresh_topics(names, false).await?;
         for topic in self.internal() {

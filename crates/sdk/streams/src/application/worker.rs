@@ -7,6 +7,7 @@
 //!                  +-- producer or membership lost: restart the worker
 //! ```
 
+mod changelog_trim;
 mod commit;
 mod input_order;
 mod input_partitions;
@@ -179,6 +180,7 @@ pub(super) struct Worker {
     membership: Membership,
     commit_at: Monotonic,
     purge_at: Monotonic,
+    trim_at: Monotonic,
     save_at: Monotonic,
     topic_check_at: Monotonic,
     /// A topic of the application that was missing from the cluster at the last periodic check. If
@@ -277,6 +279,7 @@ impl Worker {
             membership,
             commit_at: now,
             purge_at: now + PURGE_INTERVAL,
+            trim_at: now,
             save_at: now + SAVE_INTERVAL,
             topic_check_at: now + TOPIC_CHECK_INTERVAL,
             missing: None,
@@ -360,6 +363,7 @@ impl Worker {
         if clock.monotonic() >= self.commit_at {
             self.commit().await?;
             self.purge();
+            self.trim_changelogs();
             self.enforce_memory_budget().await?;
         }
         Ok(false)

@@ -2,6 +2,7 @@
 
 mod added_partitions;
 mod batches;
+mod changelog_retention;
 mod crash_recovery;
 mod data_loss;
 mod fixture;
