@@ -24,10 +24,10 @@ pub use stream::Stream;
 pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
-use crate::record_forwarding::{Downstream, OperatorFn, Record};
+use crate::record_forwarding::{Downstream, OperatorFn, Record, catch_panic};
 use crate::serdes::{BadData, Data, Field, schema_headers};
 use crate::store::StoreOptions;
-use crate::task_state::{SinkId, StoreId};
+use crate::task_state::{Failure, SinkId, StoreId};
 use crate::topology_graph::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::window::millis;
 use std::cell::{RefCell, RefMut};
@@ -82,6 +82,35 @@ impl Topology {
     pub fn table<K: Data, V: Data>(&self, topic: &str) -> Table<'_, K, V> {
         let rows = self.stream::<K, Option<V>>(topic);
         Table::of_stream(&rows, topic, Log::Source)
+    }
+
+    /// Sets the timestamp extractor of the input `topic`. `extract` returns a record's event time
+    /// in Unix milliseconds, or `None` to keep the record's own timestamp. It must be deterministic.
+    ///
+    /// A record fails if it cannot be deserialized, or if `extract` panics or returns a negative
+    /// time. For a table, declare the value as an `Option`, because tombstones have none.
+    pub fn extract_timestamps<K: Field, V: Field>(
+        &self,
+        topic: &str,
+        extract: impl Fn(&K, &V) -> Option<i64> + Send + Sync + 'static,
+    ) {
+        let extract = move |key: Option<&[u8]>,
+                            value: Option<&[u8]>|
+              -> Result<Option<i64>, Failure> {
+            let key = K::of_field(key).map_err(|bad| bad.within("cannot deserialize the key"))?;
+            let value =
+                V::of_field(value).map_err(|bad| bad.within("cannot deserialize the value"))?;
+            match catch_panic(|| extract(&key, &value))? {
+                Some(time) if time < 0 => {
+                    Err(Failure::Record(format!("the extracted timestamp {time} is negative")))
+                }
+                time => Ok(time),
+            }
+        };
+        let earlier = self.plan().extractors.insert(topic.to_owned(), Arc::new(extract));
+        if earlier.is_some() {
+            self.problem(format!("topic {topic} has two timestamp extractors: keep one"));
+        }
     }
 
     /// Sets a TTL on the table whose store is `name`: keys expire once they are unchanged for

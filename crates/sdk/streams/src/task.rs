@@ -3,11 +3,12 @@
 //! A task does no network I/O and reads no clock. Its caller supplies records and the time, and
 //! takes the output records and state changes. Everything since the last commit can be rolled back.
 
+use crate::serdes::BadData;
 use crate::store::{Changed, Store};
 use crate::task_state::{
     Counts, Failure, Globals, OutputRecord, Source, State, StateError, StoreId, TaskConfig,
 };
-use crate::topology_graph::{Every, Plan, Punctuation};
+use crate::topology_graph::{EXTRACTION_FAILED, Every, Plan, Punctuation};
 use crate::watermark::UNKNOWN;
 use crate::window::millis;
 use std::sync::Arc;
@@ -79,17 +80,22 @@ impl Task {
     pub(crate) fn process(
         &mut self,
         readers: &[usize],
-        source: Source,
+        mut source: Source,
         wall_ms: i64,
     ) -> Result<(), StateError> {
         let timestamp = source.timestamp;
-        let fault = self.timestamp_error(timestamp, wall_ms);
+        let fault = if timestamp == EXTRACTION_FAILED {
+            // With an old timestamp, retention would delete the dead letter at once.
+            source.timestamp = wall_ms;
+            Some(self.extraction_failure(&source))
+        } else {
+            self.timestamp_error(timestamp, wall_ms).map(Failure::Record)
+        };
         let Self { plan, state, .. } = self;
         state.wall_ms = wall_ms;
         state.take(source);
-        if let Some(reason) = fault {
-            state.dead_letter(&reason);
-            return Ok(());
+        if let Some(failure) = fault {
+            return settle(state, Err(failure));
         }
         state.stream_time = state.stream_time.max(timestamp);
         for reader in readers {
@@ -97,6 +103,17 @@ impl Task {
             settle(state, done)?;
         }
         Ok(())
+    }
+
+    /// Repeats a failed timestamp extraction to find its cause.
+    fn extraction_failure(&self, source: &Source) -> Failure {
+        let Some(extract) = self.plan.extractors.get(source.topic.as_str()) else {
+            return Failure::Record(format!(
+                "the record timestamp {EXTRACTION_FAILED} is negative"
+            ));
+        };
+        let failure = extract(source.key.as_deref(), source.value.as_deref()).err();
+        failure.unwrap_or_else(|| BadData::transient("a timestamp extractor failed once").into())
     }
 
     /// Runs the punctuations that are due by stream time or wall-clock time.

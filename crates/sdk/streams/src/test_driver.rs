@@ -6,7 +6,7 @@ use crate::task::Task;
 use crate::task_state::{
     Counts, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
 };
-use crate::topology_graph::{Plan, Subtopology, Topic};
+use crate::topology_graph::{EXTRACTION_FAILED, Plan, Subtopology, Topic};
 use crate::watermark::{UpstreamTask, WatermarkRecord, WatermarkTracker};
 use crate::window::millis;
 use keld_types::TopicName;
@@ -139,6 +139,9 @@ impl TestDriver {
                 self.globals.lock(GlobalId(place)).restore(key, entry);
             }
         }
+        let fields = (source.key.as_deref(), source.value.as_deref());
+        let time = self.plan.event_time(source.topic.as_str(), fields, source.timestamp);
+        source.timestamp = time.unwrap_or(EXTRACTION_FAILED);
         if self.task.timestamp_error(source.timestamp, self.wall_ms).is_none() {
             for (_, tracker) in &mut self.watermarks {
                 tracker.observe_record(&source.topic, source.timestamp, self.wall_ms);

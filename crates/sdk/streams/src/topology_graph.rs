@@ -6,7 +6,7 @@
 use crate::record_forwarding::OperatorResult;
 use crate::serdes::{BadData, Data, encode};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
-use crate::task_state::{GlobalId, SinkId, State, StoreId};
+use crate::task_state::{Failure, GlobalId, SinkId, State, StoreId};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -60,6 +60,13 @@ pub(crate) struct Node {
 /// The function of a source node: it deserializes the stream task's current input record and
 /// forwards it to the downstream operators.
 pub(crate) type Read = dyn Fn(&mut State) -> OperatorResult + Send + Sync;
+
+/// A function that finds the event time in a serialized key and value, if they have one.
+pub(crate) type ExtractTimestamp =
+    dyn Fn(Option<&[u8]>, Option<&[u8]>) -> Result<Option<i64>, Failure> + Send + Sync;
+
+/// The timestamp of a queued record whose timestamp extractor has failed. It moves no clock.
+pub(crate) const EXTRACTION_FAILED: i64 = i64::MIN;
 
 /// A source node, which reads a topic.
 pub(crate) struct Reader {
@@ -203,6 +210,8 @@ pub(crate) struct FixedWindowPlan {
 pub(crate) struct Plan {
     pub(crate) nodes: Vec<Node>,
     pub(crate) readers: Vec<Reader>,
+    /// The timestamp extractors, by input topic.
+    pub(crate) extractors: BTreeMap<String, Arc<ExtractTimestamp>>,
     pub(crate) sinks: Vec<(Topic, NodeId)>,
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
@@ -304,6 +313,13 @@ impl Plan {
         }
         let read = self.readers.iter().map(|reader| &reader.topic);
         let read: BTreeSet<&Topic> = read.collect();
+        for topic in self.extractors.keys() {
+            if !read.contains(&Topic::External(topic.clone())) {
+                self.problems.push(format!(
+                    "topic {topic} has a timestamp extractor, but no stream or table reads it"
+                ));
+            }
+        }
         for global in &self.globals {
             if read.contains(&Topic::External(global.topic.clone())) {
                 self.problems.push(format!(
@@ -312,6 +328,17 @@ impl Plan {
                 ));
             }
         }
+    }
+
+    /// The event time of a record of `topic`, whose own timestamp is `timestamp`.
+    pub(crate) fn event_time(
+        &self,
+        topic: &str,
+        (key, value): (Option<&[u8]>, Option<&[u8]>),
+        timestamp: i64,
+    ) -> Result<i64, Failure> {
+        let Some(extract) = self.extractors.get(topic) else { return Ok(timestamp) };
+        Ok(extract(key, value)?.unwrap_or(timestamp))
     }
 
     /// The indexes of the source nodes that read `topic`.

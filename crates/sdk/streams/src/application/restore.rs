@@ -10,7 +10,7 @@ use super::topic_layout::TaskId;
 use super::{ApplicationError, changelog_reader};
 use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
-use crate::task_state::StoreId;
+use crate::task_state::{Failure, StoreId};
 use crate::topology_graph::Topic;
 use keld_client::{Client, Consumer, ConsumerRecord};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
@@ -244,10 +244,17 @@ impl Restorer {
         // Only source topics have records without a key, and tables ignore those.
         let Some(key) = &record.key else { return Ok(()) };
         let layout = &self.process.layout;
+        let mut timestamp = record.timestamp;
         // A record that was dead-lettered never entered the table.
-        if layout.is_table(store) && self.task.timestamp_error(record.timestamp, wall_ms).is_some()
-        {
-            return Ok(());
+        if layout.is_table(store) {
+            let fields = (record.key.as_deref(), record.value.as_deref());
+            match layout.plan.event_time(record.partition.topic.as_str(), fields, timestamp) {
+                Ok(time) if self.task.timestamp_error(time, wall_ms).is_none() => timestamp = time,
+                Ok(_) | Err(Failure::Record(_)) => return Ok(()),
+                Err(Failure::State(error)) => {
+                    return Err(ApplicationError::Stuck(error.to_string()));
+                }
+            }
         }
         let value = record.value.as_ref();
         if layout.is_table(store)
@@ -258,7 +265,7 @@ impl Restorer {
                 return Ok(());
             }
         }
-        let entry = value.map(|value| (record.timestamp, &value[..]));
+        let entry = value.map(|value| (timestamp, &value[..]));
         self.task.state_mut().store_mut(store).restore(key, entry);
         Ok(())
     }

@@ -20,7 +20,7 @@ use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
 use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
-use crate::topology_graph::Topic;
+use crate::topology_graph::{EXTRACTION_FAILED, Topic};
 use commit::Transaction;
 use input_order::PendingEnds;
 use input_partitions::{Input, Inputs};
@@ -399,6 +399,7 @@ impl Worker {
     /// Queues each consumed record for the stream task that reads its partition. Returns the
     /// records for which this worker has no task.
     fn enqueue_records(&mut self, records: Vec<ConsumerRecord>) -> Vec<ConsumerRecord> {
+        let plan = &self.process.layout.plan;
         let mut left = Vec::new();
         let mut records = records.into_iter().peekable();
         while let Some(first) = records.next() {
@@ -406,9 +407,15 @@ impl Worker {
             let mut tasks = self.tasks.values_mut();
             let mut input = tasks.find_map(|work| work.inputs.get_mut(&partition));
             let mut next = Some(first);
-            while let Some(record) = next {
+            while let Some(mut record) = next {
                 match &mut input {
-                    Some(input) => input.push(record),
+                    Some(input) => {
+                        let fields = (record.key.as_deref(), record.value.as_deref());
+                        let time =
+                            plan.event_time(partition.topic.as_str(), fields, record.timestamp);
+                        record.timestamp = time.unwrap_or(EXTRACTION_FAILED);
+                        input.push(record);
+                    }
                     None => left.push(record),
                 }
                 next = records.next_if(|next| next.partition == partition);
