@@ -67,6 +67,10 @@ pub enum ApplicationError {
         /// Its current partition count.
         now: i32,
     },
+    /// The topology has chosen to stop, for example in [`Topology::on_error`]. The next start
+    /// processes the same records again.
+    #[error("{0}")]
+    Stopped(String),
     /// A request to the cluster failed permanently.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -103,7 +107,10 @@ pub struct UnreadableState(String);
 
 impl From<StateError> for ApplicationError {
     fn from(error: StateError) -> Self {
-        Self::State(UnreadableState(error.to_string()))
+        match error {
+            StateError::Stopped(reason) => Self::Stopped(reason),
+            error => Self::State(UnreadableState(error.to_string())),
+        }
     }
 }
 

@@ -24,6 +24,7 @@ pub use stream::Stream;
 pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
+use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};
 use crate::record_forwarding::{Downstream, OperatorFn, Record, catch_panic};
 use crate::serdes::{BadData, Data, Field, schema_headers};
 use crate::store::StoreOptions;
@@ -110,6 +111,20 @@ impl Topology {
         let earlier = self.plan().extractors.insert(topic.to_owned(), Arc::new(extract));
         if earlier.is_some() {
             self.problem(format!("topic {topic} has two timestamp extractors: keep one"));
+        }
+    }
+
+    /// Decides what happens to a record that cannot be deserialized or processed, instead of always
+    /// writing it to the dead-letter topic. `handle` receives the reason and the record, which is
+    /// `None` in a timer. [`TestDriver`](crate::TestDriver) panics where an application stops.
+    pub fn on_error(
+        &self,
+        handle: impl Fn(&str, Option<InputRecord<'_>>) -> ErrorResponse + Send + Sync + 'static,
+    ) {
+        let handler = ErrorHandler(Some(Arc::new(handle)));
+        let earlier = std::mem::replace(&mut self.plan().error_handler, handler);
+        if earlier.0.is_some() {
+            self.problem("it has two error handlers: call `on_error` once".to_owned());
         }
     }
 

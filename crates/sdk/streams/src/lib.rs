@@ -33,6 +33,7 @@
 
 mod application;
 mod dsl;
+mod error_handler;
 mod record_forwarding;
 mod serdes;
 mod store;
@@ -52,6 +53,7 @@ pub use dsl::{
     GlobalTable, Grouped, GroupedSessions, GroupedTable, GroupedWindows, ProcessError, Processor,
     Stream, Table, Topology, TopologyError,
 };
+pub use error_handler::{ErrorResponse, InputRecord};
 pub use record_forwarding::Record;
 pub use serdes::{BadData, Data, Field, Json, Registered};
 pub use task_state::Counts;

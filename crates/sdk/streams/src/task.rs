@@ -48,6 +48,7 @@ impl Task {
         let stores = plan.stores.iter().map(|store| (store.name.clone(), store.shape));
         let mut state = State::new(stores, Arc::clone(globals), config);
         state.steps = vec![0; plan.nodes.len()];
+        state.error_handler = plan.error_handler.clone();
         Self {
             state,
             committed: Position { stream_time: -1, due: due.clone() },
@@ -272,11 +273,12 @@ fn flush_batches(plan: &Plan, state: &mut State) -> Result<(), StateError> {
 
 fn settle(state: &mut State, done: Result<(), Failure>) -> Result<(), StateError> {
     match done {
-        Ok(()) => Ok(()),
-        Err(Failure::Record(reason)) => {
-            state.dead_letter(&reason);
-            Ok(())
-        }
-        Err(Failure::State(error)) => Err(error),
+        Ok(()) => {}
+        Err(Failure::Record(reason)) => state.dead_letter(&reason),
+        Err(Failure::State(error)) => return Err(error),
+    }
+    match state.stop_reason.take() {
+        Some(reason) => Err(StateError::Stopped(reason)),
+        None => Ok(()),
     }
 }

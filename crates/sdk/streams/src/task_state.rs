@@ -2,6 +2,7 @@
 //!
 //! Operators are shared by all tasks and hold no state themselves.
 
+use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};
 use crate::serdes::{BadData, Data, schema_headers};
 use crate::store::{DISK_KEY_BYTES_MAX, DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
@@ -50,7 +51,7 @@ impl From<StateError> for Failure {
     }
 }
 
-/// An error from reading a state store.
+/// An error after which a task cannot continue with its transaction.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
     /// A value in a state store cannot be deserialized as the type that the topology declares.
@@ -66,6 +67,9 @@ pub(crate) enum StateError {
     /// temporarily unavailable.
     #[error(transparent)]
     Elsewhere(BadData),
+    /// The topology has chosen to stop rather than to continue without a record.
+    #[error("{0}")]
+    Stopped(String),
 }
 
 impl StateError {
@@ -91,6 +95,19 @@ pub(crate) struct Source {
     pub(crate) headers: Vec<Header>,
 }
 
+impl Source {
+    pub(crate) fn as_input(&self) -> InputRecord<'_> {
+        InputRecord {
+            topic: self.topic.as_str(),
+            partition: self.partition,
+            offset: self.offset,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &self.headers,
+        }
+    }
+}
+
 /// A serialized output record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OutputRecord {
@@ -112,6 +129,8 @@ pub struct Counts {
     pub late: u64,
     /// The number of records that failed processing and went to the dead-letter topic.
     pub dead: u64,
+    /// The number of records that failed processing and that the error handler skipped.
+    pub skipped: u64,
 }
 
 /// The state stores of a process's global tables, which all its stream tasks share.
@@ -175,6 +194,9 @@ pub(crate) struct State {
     /// Whether the stream task has already sent its current input record to the dead-letter topic
     /// for arriving after its window closed.
     is_late: bool,
+    pub(crate) error_handler: ErrorHandler,
+    /// The failure at which the error handler has chosen to stop.
+    pub(crate) stop_reason: Option<String>,
     /// A reusable serialization buffer.
     scratch: Vec<u8>,
 }
@@ -200,6 +222,8 @@ impl State {
             counts: Counts::default(),
             steps: Vec::new(),
             is_late: false,
+            error_handler: ErrorHandler::default(),
+            stop_reason: None,
             scratch: Vec::new(),
         }
     }
@@ -325,8 +349,26 @@ impl State {
         }
     }
 
-    /// Counts and logs a failure and sends the current record to the dead-letter topic.
+    /// Handles a failure of the current record. Unless the error handler decides otherwise, the
+    /// record goes to the dead-letter topic.
     pub(crate) fn dead_letter(&mut self, reason: &str) {
+        let record = self.source.as_ref().map(Source::as_input);
+        let response = self.error_handler.respond(reason, record);
+        if response != ErrorResponse::DeadLetter {
+            let position = record.map_or_else(
+                || "a timer".to_owned(),
+                |it| format!("offset {} of {}-{}", it.offset, it.topic, it.partition),
+            );
+            if response == ErrorResponse::Skip {
+                self.counts.skipped += 1;
+                tracing::warn!(position, reason, "skipping a record");
+            } else if self.stop_reason.is_none() {
+                self.stop_reason =
+                    Some(format!("the error handler stopped at {position}: {reason}"));
+            }
+            return;
+        }
+
         self.counts.dead += 1;
         match &self.source {
             Some(Source { topic, partition, offset, .. }) => {

@@ -3,6 +3,7 @@
 //! Operators that forward records to each other or read the same topic form a subtopology, which
 //! has one task per input partition. A repartition topic separates two subtopologies.
 
+use crate::error_handler::ErrorHandler;
 use crate::record_forwarding::OperatorResult;
 use crate::serdes::{BadData, Data, encode};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
@@ -225,6 +226,7 @@ pub(crate) struct Plan {
     pub(crate) lifetimes: BTreeMap<String, i64>,
     /// The names of the stores whose time to live follows the watermark instead of stream time.
     pub(crate) watermarked: BTreeSet<String>,
+    pub(crate) error_handler: ErrorHandler,
     /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
 }

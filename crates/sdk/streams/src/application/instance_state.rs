@@ -184,6 +184,7 @@ impl Process {
         all.read += now.read - before.read;
         all.late += now.late - before.late;
         all.dead += now.dead - before.dead;
+        all.skipped += now.skipped - before.skipped;
     }
 
     /// Adds `steps`, the number of records that each operator forwarded, to the process totals, and

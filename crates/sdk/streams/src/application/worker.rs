@@ -124,7 +124,7 @@ impl From<StateError> for WorkerError {
     fn from(error: StateError) -> Self {
         match error {
             StateError::Disk { .. } => Self::CorruptState(error.to_string()),
-            StateError::Type { .. } => Self::Fatal(error.into()),
+            StateError::Type { .. } | StateError::Stopped(_) => Self::Fatal(error.into()),
             StateError::Elsewhere(_) => Self::Retry(error.to_string()),
         }
     }
@@ -207,7 +207,10 @@ impl Worker {
             let trouble = match Self::begin(&process, thread).await {
                 Ok(mut worker) => match worker.work().await {
                     Ok(()) => return worker.leave().await,
-                    Err(WorkerError::Fatal(error @ ApplicationError::PartitionsAdded { .. })) => {
+                    Err(WorkerError::Fatal(
+                        error @ (ApplicationError::PartitionsAdded { .. }
+                        | ApplicationError::Stopped(_)),
+                    )) => {
                         // The next start need not wait for this member's session to time out.
                         worker.leave().await.ok();
                         return Err(error);

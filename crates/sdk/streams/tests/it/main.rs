@@ -5,6 +5,7 @@ mod batches;
 mod changelog_retention;
 mod crash_recovery;
 mod data_loss;
+mod error_handlers;
 mod event_time;
 mod fixture;
 mod kafka_streams_parity;
