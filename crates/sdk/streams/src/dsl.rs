@@ -10,6 +10,7 @@ mod global_tables;
 mod grouped_stream;
 mod join;
 mod process;
+mod sinks;
 mod stream;
 mod suppress;
 mod table;

@@ -6,8 +6,9 @@ use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};
 use crate::serdes::{BadData, Data, schema_headers};
 use crate::store::{DISK_KEY_BYTES_MAX, DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
+use keld_client::partition_for_key;
 use keld_record::Header;
-use keld_types::TopicName;
+use keld_types::{PartitionIndex, TopicName};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -108,11 +109,45 @@ impl Source {
     }
 }
 
+/// The topic of an output record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Destination {
+    Sink(SinkId),
+    /// A topic that was chosen for this record.
+    Named(TopicName),
+    DeadLetters,
+}
+
+/// How the partition of an output record is chosen.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Partitioning {
+    /// The producer's default.
+    ByKey,
+    /// Kafka's hash of these bytes.
+    HashOf(Bytes),
+    /// This number modulo the partition count.
+    Modulo(u32),
+}
+
+impl Partitioning {
+    /// The partition among `count`, unless the producer chooses it.
+    pub(crate) fn partition(&self, count: i32) -> Option<PartitionIndex> {
+        match self {
+            Self::ByKey => None,
+            Self::HashOf(bytes) => partition_for_key(bytes, count),
+            Self::Modulo(number) => {
+                let index = number.checked_rem(u32::try_from(count).ok()?)?;
+                i32::try_from(index).ok().map(PartitionIndex::new)
+            }
+        }
+    }
+}
+
 /// A serialized output record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OutputRecord {
-    /// The sink node whose topic receives the record, or `None` for the dead-letter topic.
-    pub(crate) sink: Option<SinkId>,
+    pub(crate) destination: Destination,
+    pub(crate) partitioning: Partitioning,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
     pub(crate) timestamp: i64,
@@ -321,7 +356,7 @@ impl State {
     /// Queues an output record with the current input record's headers.
     pub(crate) fn write(
         &mut self,
-        sink: SinkId,
+        (destination, partitioning): (Destination, Partitioning),
         key: Option<Bytes>,
         value: Option<Bytes>,
         timestamp: i64,
@@ -330,7 +365,7 @@ impl State {
             let input = [source.key.as_deref(), source.value.as_deref()];
             schema_headers::inherited(&source.headers, input, [key.as_deref(), value.as_deref()])
         });
-        let record = OutputRecord { sink: Some(sink), key, value, timestamp, headers };
+        let record = OutputRecord { destination, partitioning, key, value, timestamp, headers };
         if let Some(size) = self.config.excessive_size(&record) {
             let reason = format!("the output record of {size} bytes exceeds `record_bytes_max`");
             return Err(Failure::Record(reason));
@@ -395,7 +430,14 @@ impl State {
         // Brokers reject timestamps far in the future, which may be why this record failed.
         let timestamp = source.timestamp.clamp(0, self.wall_ms.max(0));
         let (key, value) = (source.key.clone(), source.value.clone());
-        let mut record = OutputRecord { sink: None, key, value, timestamp, headers };
+        let mut record = OutputRecord {
+            destination: Destination::DeadLetters,
+            partitioning: Partitioning::ByKey,
+            key,
+            value,
+            timestamp,
+            headers,
+        };
         if let Some(size) = self.config.excessive_size(&record) {
             // The position in the error headers still identifies the record.
             (record.key, record.value) = (None, None);

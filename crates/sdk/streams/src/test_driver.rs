@@ -4,7 +4,7 @@ use crate::dsl::{Topology, TopologyError};
 use crate::serdes::{BadData, Data, Field, schema_headers};
 use crate::task::Task;
 use crate::task_state::{
-    Counts, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
+    Counts, Destination, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
 };
 use crate::topology_graph::{EXTRACTION_FAILED, Plan, Subtopology, Topic};
 use crate::watermark::{UpstreamTask, WatermarkRecord, WatermarkTracker};
@@ -64,7 +64,8 @@ impl TestDriver {
     /// If the topology has no such topic.
     pub fn topic<K: Field, V: Field>(&mut self, name: &str) -> TestTopic<'_, K, V> {
         let topic = Topic::External(name.to_owned());
-        let is_known = self.plan.readers.iter().any(|reader| reader.topic == topic)
+        let is_known = self.plan.has_dynamic_sinks
+            || self.plan.readers.iter().any(|reader| reader.topic == topic)
             || self.plan.sinks.iter().any(|(sink, _)| *sink == topic)
             || self.plan.globals.iter().any(|global| global.topic == name);
         assert!(is_known, "the topology neither reads nor writes a topic `{name}`");
@@ -180,7 +181,11 @@ impl TestDriver {
             self.task.flush_batches().unwrap_or_else(|error| unreadable(&error));
             self.task.commit();
             for written in std::mem::take(self.task.written()) {
-                let topic = written.sink.map(|sink| self.plan.sinks[sink.0].0.clone());
+                let topic = match &written.destination {
+                    Destination::Sink(sink) => Some(self.plan.sinks[sink.0].0.clone()),
+                    Destination::Named(name) => Some(Topic::External(name.to_string())),
+                    Destination::DeadLetters => None,
+                };
                 if let Some(topic) = &topic
                     && self.plan.readers.iter().any(|reader| reader.topic == *topic)
                 {

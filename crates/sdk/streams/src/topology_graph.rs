@@ -214,6 +214,10 @@ pub(crate) struct Plan {
     /// The timestamp extractors, by input topic.
     pub(crate) extractors: BTreeMap<String, Arc<ExtractTimestamp>>,
     pub(crate) sinks: Vec<(Topic, NodeId)>,
+    /// Whether an operator chooses the topic of each record.
+    pub(crate) has_dynamic_sinks: bool,
+    /// The repartition topics whose partition count the topology sets.
+    pub(crate) partition_counts: BTreeMap<Topic, i32>,
     pub(crate) stores: Vec<StorePlan>,
     pub(crate) globals: Vec<GlobalPlan>,
     pub(crate) punctuations: Vec<Punctuation>,

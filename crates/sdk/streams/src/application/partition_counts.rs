@@ -96,7 +96,9 @@ fn of_existing_topics(
     existing: &ExistingTopics<'_>,
 ) -> Result<Option<PartitionCounts>, String> {
     let external = existing.inputs(part, true);
-    let keyed: Vec<_> = external.iter().filter(|(topic, _)| plan.is_keyed(topic)).collect();
+    let requested = part.topics.iter().filter_map(|it| Some((it, *plan.partition_counts.get(it)?)));
+    let keyed = external.iter().copied().filter(|(topic, _)| plan.is_keyed(topic));
+    let keyed: Vec<(&Topic, i32)> = keyed.chain(requested).collect();
     if let Some((first, count)) = keyed.first()
         && let Some((other, found)) = keyed.iter().find(|(_, other)| other != count)
     {
@@ -125,6 +127,15 @@ pub(super) async fn check_state(
         let repartitions = existing.inputs(part, false);
         let changelogs = existing.changelogs(plan, part);
         let wrong_repartition = repartitions.iter().find(|(_, found)| *found != keys);
+        if let Some((topic, found)) = wrong_repartition
+            && plan.partition_counts.contains_key(*topic)
+        {
+            return Err(ApplicationError::Topics(format!(
+                "topic {} has {found} partitions, but `repartition_into` asks for {keys}. To keep \
+                 the state, ask for {found}. To start over, {RESET_ADVICE}",
+                existing.name(topic)
+            )));
+        }
         let wrong_changelog = changelogs.iter().find(|(_, found)| !(keys..=tasks).contains(found));
         let wrong = wrong_changelog.map(|(name, found)| ((*name).clone(), *found));
         if let Some((name, found)) =

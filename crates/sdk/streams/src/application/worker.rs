@@ -276,9 +276,9 @@ impl Worker {
         Ok(Self {
             process: Arc::clone(process),
             thread,
+            transaction: Transaction::new(producer, client.clone()),
             client,
             consumer,
-            transaction: Transaction::new(producer),
             membership,
             commit_at: now,
             purge_at: now + PURGE_INTERVAL,

@@ -3,7 +3,7 @@
 use super::Topology;
 use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
 use crate::serdes::{Data, Field};
-use crate::task_state::{Failure, State};
+use crate::task_state::{Destination, Failure, Partitioning, State};
 use crate::topology_graph::{MERGE, NodeId, Topic};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -235,7 +235,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let place = self.topology.plan().sinks[sink.0].1.0;
         self.attach(move |state, Record { key, value, timestamp }| {
             let (key, value) = (key.to_field()?, value.to_field()?);
-            state.write(sink, key, value, timestamp)?;
+            state.write((Destination::Sink(sink), Partitioning::ByKey), key, value, timestamp)?;
             state.count_step(place);
             Ok(())
         });
@@ -259,6 +259,21 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         }
         self.write(topic.clone());
         self.topology.read(topic)
+    }
+
+    /// Like [`repartition`](Self::repartition), with `partitions` partitions and as many tasks
+    /// behind it. The count cannot change while the topic exists.
+    pub fn repartition_into(&self, name: &str, partitions: i32) -> Stream<'t, K, V>
+    where
+        K: Data,
+        V: Field,
+    {
+        if partitions < 1 {
+            self.topology.problem(format!("`{name}` must have at least one partition"));
+        }
+        let topic = Topic::Repartition(name.to_owned());
+        self.topology.plan().partition_counts.insert(topic, partitions);
+        self.repartition(name)
     }
 
     /// Repartitions the stream if its key may have changed.

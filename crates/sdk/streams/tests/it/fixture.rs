@@ -1,7 +1,9 @@
 //! A node with blocking helpers, for tests whose keys and values are strings.
 
-use crate::support::{RECORD_TIMEOUT, connect, read_all, start_node};
-use keld_client::{Admin, Client, NewTopic, Producer, ProducerConfig, ProducerRecord};
+use crate::support::{RECORD_TIMEOUT, connect, read_all, reader, start_node};
+use keld_client::{
+    Admin, Client, ConsumerRecord, NewTopic, Producer, ProducerConfig, ProducerRecord,
+};
 use keld_env::os::OsRuntime;
 use keld_streams::{Application, ApplicationError, Settings, SettingsBuilder, Topology};
 use keld_testkit::{TestNode, eventually_within};
@@ -84,6 +86,21 @@ impl StringNode {
     pub(crate) fn read(&self, topic: &str, count: usize) -> Vec<String> {
         let topic = topic.to_owned();
         self.run(|client| async move { read_all(&client, &topic, count).await })
+    }
+
+    /// Reads at least `count` records, in the order of each partition.
+    pub(crate) fn records(&self, topic: &str, count: usize) -> Vec<ConsumerRecord> {
+        let topic = topic.to_owned();
+        self.run(|client| async move {
+            let mut consumer = reader(&client, &topic);
+            let mut records = Vec::new();
+            while records.len() < count {
+                let polled = consumer.poll(RECORD_TIMEOUT).await.expect("readable");
+                assert!(!polled.is_empty(), "{topic} has only {} records", records.len());
+                records.extend(polled);
+            }
+            records
+        })
     }
 
     pub(crate) fn grow(&self, topic: &str, total: i32) {

@@ -9,6 +9,7 @@ mod error_handlers;
 mod event_time;
 mod fixture;
 mod kafka_streams_parity;
+mod output_routing;
 mod prefix_scans;
 mod real_broker_parity;
 mod real_node_results;

@@ -3,30 +3,33 @@
 use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError};
 use crate::application::ApplicationError;
 use crate::application::instance_state::ThreadMetrics;
+use crate::application::partition_counts::partitions;
 use crate::application::topic_layout::{Layout, TaskId};
 use crate::store::AfterSave;
-use crate::task_state::OutputRecord;
+use crate::task_state::{Destination, OutputRecord, Partitioning};
 use crate::topology_graph::Topic;
 use crate::watermark::WatermarkRecord;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{
-    Admin, Delivery, OffsetAndMetadata, ProducerRecord, TransactionError, TransactionalProducer,
+    Admin, Client, Delivery, OffsetAndMetadata, ProducerRecord, TransactionError,
+    TransactionalProducer,
 };
 use keld_transport::timer;
-use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
+use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A worker's current transaction. It begins lazily, at the first write.
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) producer: TransactionalProducer,
+    client: Client,
     is_open: bool,
 }
 
 impl Transaction {
-    pub(super) fn new(producer: TransactionalProducer) -> Self {
-        Self { producer, is_open: false }
+    pub(super) fn new(producer: TransactionalProducer, client: Client) -> Self {
+        Self { producer, client, is_open: false }
     }
 
     pub(super) fn begin(&mut self) -> Result<(), WorkerError> {
@@ -46,19 +49,51 @@ impl Transaction {
             return Ok(());
         }
         self.begin()?;
-        for OutputRecord { sink, key, value, timestamp, mut headers } in written.drain(..) {
+        for OutputRecord { destination, partitioning, key, value, timestamp, mut headers } in
+            written.drain(..)
+        {
             // Headers are copied from the input, which must not be able to forge a watermark.
             if layout.plan.idle_timeout_ms.is_some()
                 && WatermarkRecord::parse((key.as_ref(), value.as_ref()), &headers).is_some()
             {
                 headers.clear();
             }
-            let topic: &TopicName = sink.map_or(&layout.dead_letters, |sink| &layout.sinks[sink.0]);
-            let (topic, timestamp) = (topic.clone(), Some(timestamp));
-            let record = ProducerRecord { topic, partition: None, timestamp, key, value, headers };
+            let topic = match &destination {
+                Destination::Sink(sink) => layout.sinks[sink.0].clone(),
+                Destination::Named(topic) => topic.clone(),
+                Destination::DeadLetters => layout.dead_letters.clone(),
+            };
+            let is_named = matches!(destination, Destination::Named(_));
+            let partition = if is_named || partitioning != Partitioning::ByKey {
+                partitioning.partition(self.partition_count(&topic).await?)
+            } else {
+                None
+            };
+
+            let timestamp = Some(timestamp);
+            let record = ProducerRecord { topic, partition, timestamp, key, value, headers };
             self.producer.send(record).await?;
         }
         Ok(())
+    }
+
+    /// The partition count of an output topic, from cached metadata if possible.
+    async fn partition_count(&mut self, topic: &TopicName) -> Result<i32, WorkerError> {
+        let mut known = self.client.metadata();
+        if !known.topics.contains_key(topic) {
+            known = self.client.refresh_topics([topic.clone()], false).await?;
+        }
+        if let Some(count) = partitions(&known, topic) {
+            return Ok(count);
+        }
+
+        // A broker may not know of a new topic yet. Repeated retries stop the application.
+        Err(match known.refused.get(topic) {
+            Some(error) if error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+                WorkerError::Retry(format!("cannot write to topic {topic}: {error}"))
+            }
+            _ => WorkerError::Retry(format!("output topic {topic} does not exist: create it")),
+        })
     }
 }
 
