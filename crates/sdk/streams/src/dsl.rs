@@ -20,7 +20,7 @@ mod windowed;
 pub use batches::{BatchError, BatchInput, BatchOutput};
 pub use global_tables::GlobalTable;
 pub use grouped_stream::{Cogrouped, CogroupedSessions, CogroupedWindows, Grouped};
-pub use process::{Context, ProcessError, Processor};
+pub use process::{Context, KeyValueStore, ProcessError, Processor, Stores, WindowStore};
 pub use stream::Stream;
 pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};

@@ -50,8 +50,8 @@ pub use application::{
 };
 pub use dsl::{
     BatchError, BatchInput, BatchOutput, Cogrouped, CogroupedSessions, CogroupedWindows, Context,
-    GlobalTable, Grouped, GroupedSessions, GroupedTable, GroupedWindows, ProcessError, Processor,
-    Stream, Table, Topology, TopologyError,
+    GlobalTable, Grouped, GroupedSessions, GroupedTable, GroupedWindows, KeyValueStore,
+    ProcessError, Processor, Stores, Stream, Table, Topology, TopologyError, WindowStore,
 };
 pub use error_handler::{ErrorResponse, InputRecord};
 pub use record_forwarding::Record;
@@ -62,7 +62,8 @@ pub use topology_graph::Every;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
 
 pub use keld_client::{
-    self as client, Address, Bytes, ClientConfig, ClientError, InvalidAddress, TransactionError,
+    self as client, Address, Bytes, ClientConfig, ClientError, Header, InvalidAddress,
+    TransactionError,
 };
 pub use {serde, serde_json};
 

@@ -8,7 +8,7 @@ use crate::store::{Changed, Store};
 use crate::task_state::{
     Counts, Failure, Globals, OutputRecord, Source, State, StateError, StoreId, TaskConfig,
 };
-use crate::topology_graph::{EXTRACTION_FAILED, Every, Plan, Punctuation};
+use crate::topology_graph::{EXTRACTION_FAILED, Every, Plan, Punctuation, Subtopology};
 use crate::watermark::UNKNOWN;
 use crate::window::millis;
 use std::sync::Arc;
@@ -56,6 +56,16 @@ impl Task {
             ahead_max: TIMESTAMP_MAX,
             plan: Arc::clone(plan),
         }
+    }
+
+    /// Disables the punctuations of other subtopologies, which have their own tasks.
+    pub(crate) fn restrict_to(&mut self, subtopology: &Subtopology) {
+        for (punctuation, due) in self.plan.punctuations.iter().zip(&mut self.due) {
+            if !subtopology.nodes.contains(&punctuation.node) {
+                *due = Some(i64::MAX);
+            }
+        }
+        self.committed.due.clone_from(&self.due);
     }
 
     /// Limits how far a record's timestamp may be ahead of the wall clock.

@@ -215,6 +215,8 @@ pub(crate) struct State {
     /// The input record that the stream task is processing. `None` while a processor's periodic
     /// callback (punctuation) runs.
     pub(crate) source: Option<Source>,
+    /// The headers that a processor has given to the record that it is forwarding.
+    pub(crate) headers: Option<Vec<Header>>,
     pub(crate) written: Vec<OutputRecord>,
     /// The records that wait in each batch operator, by its index in the topology.
     pub(crate) batches: BTreeMap<usize, Box<dyn Any + Send + Sync>>,
@@ -250,6 +252,7 @@ impl State {
             globals,
             config,
             source: None,
+            headers: None,
             written: Vec::new(),
             batches: BTreeMap::new(),
             stream_time: -1,
@@ -353,7 +356,13 @@ impl State {
         Ok(())
     }
 
-    /// Queues an output record with the current input record's headers.
+    /// The headers of the current record.
+    pub(crate) fn current_headers(&self) -> &[Header] {
+        let of_input = self.source.as_ref().map(|source| &source.headers[..]);
+        self.headers.as_deref().or(of_input).unwrap_or_default()
+    }
+
+    /// Queues an output record with the current record's headers.
     pub(crate) fn write(
         &mut self,
         (destination, partitioning): (Destination, Partitioning),
@@ -361,10 +370,10 @@ impl State {
         value: Option<Bytes>,
         timestamp: i64,
     ) -> Result<(), Failure> {
-        let headers = self.source.as_ref().map_or_else(Vec::new, |source| {
-            let input = [source.key.as_deref(), source.value.as_deref()];
-            schema_headers::inherited(&source.headers, input, [key.as_deref(), value.as_deref()])
-        });
+        let input = self.source.as_ref().map(Source::as_input);
+        let input = input.map_or([None; 2], |input| [input.key, input.value]);
+        let output = [key.as_deref(), value.as_deref()];
+        let headers = schema_headers::inherited(self.current_headers(), input, output);
         let record = OutputRecord { destination, partitioning, key, value, timestamp, headers };
         if let Some(size) = self.config.excessive_size(&record) {
             let reason = format!("the output record of {size} bytes exceeds `record_bytes_max`");

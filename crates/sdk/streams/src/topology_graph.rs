@@ -184,6 +184,7 @@ pub enum Every {
 
 /// A processor's periodic callback (punctuation) and its schedule.
 pub(crate) struct Punctuation {
+    pub(crate) node: NodeId,
     pub(crate) every: Every,
     pub(crate) run: Arc<Punctuate>,
 }

@@ -79,6 +79,7 @@ impl Restorer {
         let claim = process.claim(at).await;
         let mut task = Task::new(&process.layout.plan, &process.globals, process.config());
         task.set_ahead_max(process.settings.ahead_max);
+        task.restrict_to(&process.layout.subtopologies[at.place].part);
         let (consumer, followed) = (changelog_reader::reader(&client)?, BTreeMap::new());
         let mut copy = Self { process, client, at, claim, task, consumer, followed };
         let stores = copy.process.layout.subtopologies[at.place].part.stores.clone();

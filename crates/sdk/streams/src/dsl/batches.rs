@@ -21,6 +21,8 @@ pub struct BatchInput<K, V> {
     /// The record's timestamp in Unix milliseconds.
     pub timestamp: i64,
     source: Option<Source>,
+    /// The headers that a processor has set.
+    headers: Option<Vec<Header>>,
 }
 
 /// A record that the function of [`Stream::flat_map_batches`] returns.
@@ -66,7 +68,8 @@ impl<K, V> BatchInput<K, V> {
 
     /// The headers of the topic record that this record was derived from.
     pub fn headers(&self) -> &[Header] {
-        self.source.as_ref().map_or(&[], |source| &source.headers)
+        let of_input = self.source.as_ref().map(|source| &source.headers[..]);
+        self.headers.as_deref().or(of_input).unwrap_or_default()
     }
 }
 
@@ -108,8 +111,9 @@ where
         self.topology.plan().batch_operators.push(Arc::new(move |state| at_commit.flush(state)));
         self.attach(move |state, Record { key, value, timestamp }| {
             let (key, value, source) = (key.clone(), value.clone(), state.source.clone());
+            let headers = state.headers.clone();
             let batch = operator.waiting(state);
-            batch.push(BatchInput { key, value, timestamp, source });
+            batch.push(BatchInput { key, value, timestamp, source, headers });
             if batch.len() < records_max { Ok(()) } else { operator.flush(state) }
         });
         next
@@ -128,9 +132,9 @@ impl<K: Send + Sync + 'static, V: Send + Sync + 'static, K2, V2> BatchOperator<K
         if batch.is_empty() {
             return Ok(());
         }
-        let current = state.source.take();
+        let current = (state.source.take(), state.headers.take());
         let done = self.process(state, &batch);
-        state.source = current;
+        (state.source, state.headers) = current;
         done
     }
 
@@ -139,6 +143,7 @@ impl<K: Send + Sync + 'static, V: Send + Sync + 'static, K2, V2> BatchOperator<K
             Ok(Ok(outputs)) => {
                 for BatchOutput { input, key, value, timestamp } in outputs {
                     state.source = batch.get(input).and_then(|input| input.source.clone());
+                    state.headers = batch.get(input).and_then(|input| input.headers.clone());
                     self.out.send(state, Record { key: &key, value: &value, timestamp })?;
                 }
                 return Ok(());

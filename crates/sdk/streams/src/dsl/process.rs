@@ -1,11 +1,17 @@
 //! The Processor API: custom operators with a state store and punctuation.
 
+mod stores;
+
+pub use stores::{KeyValueStore, Stores, WindowStore};
+
 use super::stream::Stream;
+use crate::error_handler::InputRecord;
 use crate::record_forwarding::{Downstream, OperatorFn, OperatorResult, Record};
 use crate::serdes::{BadData, Data};
 use crate::store::{Entry, KEYS_END, Kind, Raw, StoreOptions};
-use crate::task_state::{Failure, State, StateError, StoreId};
-use crate::topology_graph::{Every, Punctuation};
+use crate::task_state::{Failure, Source, State, StateError, StoreId};
+use crate::topology_graph::{Every, NodeId, Punctuation};
+use keld_record::Header;
 use std::fmt;
 use std::sync::Arc;
 
@@ -84,6 +90,23 @@ pub trait Processor: Send + Sync + Sized + 'static {
         let _ = (now, context);
         Ok(())
     }
+
+    /// Returns the schedules of further timers, each of which calls [`on_timer`](Self::on_timer).
+    fn timers(&self) -> Vec<Every> {
+        Vec::new()
+    }
+
+    /// Like [`punctuate`](Self::punctuate), for the schedule with the index `timer` in
+    /// [`timers`](Self::timers).
+    fn on_timer(
+        &self,
+        timer: usize,
+        now: i64,
+        context: &mut Context<'_, Self>,
+    ) -> Result<(), ProcessError> {
+        let _ = (timer, now, context);
+        Ok(())
+    }
 }
 
 /// An error returned by a [`Processor`].
@@ -126,6 +149,7 @@ type StateEntries<P> = Vec<(<P as Processor>::StateKey, <P as Processor>::StateV
 /// A [`Processor`]'s access to its state store, its downstream operators and the clocks.
 pub struct Context<'c, P: Processor> {
     state: &'c mut State,
+    node: NodeId,
     store: StoreId,
     out: &'c Downstream<OperatorFn<P::OutKey, P::OutValue>>,
     time: i64,
@@ -166,15 +190,23 @@ impl<P: Processor> Context<'_, P> {
     /// Returns the entries whose serialized key starts with `prefix`, ordered by that key. Unless
     /// the processor sets [`IS_SORTED`](Processor::IS_SORTED), this visits every key.
     pub fn with_prefix(&self, prefix: &[u8]) -> Result<StateEntries<P>, ProcessError> {
+        self.scan(self.store, prefix)
+    }
+
+    fn scan<K: Data, V: Data>(
+        &self,
+        store: StoreId,
+        prefix: &[u8],
+    ) -> Result<Vec<(K, V)>, ProcessError> {
         // The first key after those with the prefix. The range includes it.
         let end = match prefix.iter().rposition(|byte| *byte != u8::MAX) {
             Some(last) => [&prefix[..last], &[prefix[last] + 1]].concat(),
             None => [prefix, KEYS_END].concat(),
         };
-        let all = self.state.range(self.store, prefix, &end)?.into_iter();
+        let all = self.state.range(store, prefix, &end)?.into_iter();
         let all = all.filter(|(key, _)| key.starts_with(prefix));
         let read = |(key, entry): (Raw, Entry)| {
-            Ok((self.state.read(self.store, &key)?, self.state.read(self.store, &entry.value)?))
+            Ok((self.state.read(store, &key)?, self.state.read(store, &entry.value)?))
         };
         all.map(read).collect()
     }
@@ -185,6 +217,29 @@ impl<P: Processor> Context<'_, P> {
         record: Record<'_, P::OutKey, P::OutValue>,
     ) -> Result<(), ProcessError> {
         self.out.send(self.state, record).map_err(ProcessError)
+    }
+
+    /// Like [`forward`](Self::forward), with `headers` instead of those of the current record.
+    pub fn forward_with_headers(
+        &mut self,
+        record: Record<'_, P::OutKey, P::OutValue>,
+        headers: Vec<Header>,
+    ) -> Result<(), ProcessError> {
+        let outer = self.state.headers.replace(headers);
+        let forwarded = self.forward(record);
+        self.state.headers = outer;
+        forwarded
+    }
+
+    /// Returns the headers of the current record, which forwarded records inherit.
+    pub fn headers(&self) -> &[Header] {
+        self.state.current_headers()
+    }
+
+    /// Returns the topic record from which the current record was derived, with its partition and
+    /// offset. It is `None` in a timer, and for results that are emitted at a commit.
+    pub fn input(&self) -> Option<InputRecord<'_>> {
+        self.state.source.as_ref().map(Source::as_input)
     }
 
     /// Returns the task's stream time: the largest record timestamp so far, or −1.
@@ -205,21 +260,41 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         name: &str,
         processor: P,
     ) -> Stream<'t, P::OutKey, P::OutValue> {
+        self.process_with_stores(name, |_| processor)
+    }
+
+    /// Like [`process`](Self::process), for a processor with further stores. `create` declares them
+    /// and returns the processor, which keeps their handles.
+    pub fn process_with_stores<P: Processor<Key = K, Value = V>>(
+        &self,
+        name: &str,
+        create: impl FnOnce(&Stores<'_>) -> P,
+    ) -> Stream<'t, P::OutKey, P::OutValue> {
         let (next, out) = self.next::<P::OutKey, P::OutValue>(&format!("process {name}"));
         let shape = StoreOptions::new(Kind::Keys { kept: None });
         let shape = if P::IS_SORTED { shape.sorted() } else { shape };
         let store = self.topology.store::<P::StateKey, P::StateValue>(name, shape, next.node);
-        let (processor, outlet) = (Arc::new(processor), Arc::clone(&out));
-        if let Some(every) = processor.every() {
+        let node = next.node;
+        let processor = Arc::new(create(&Stores { topology: self.topology, node }));
+
+        let timers = processor.timers().into_iter().enumerate();
+        let timers = timers.map(|(timer, every)| (Some(timer), every));
+        for (timer, every) in processor.every().map(|every| (None, every)).into_iter().chain(timers)
+        {
             let processor = Arc::clone(&processor);
+            let outlet = Arc::clone(&out);
             let run = move |state: &mut State, time: i64| -> OperatorResult {
-                let mut context = Context { state, store, out: &outlet, time };
-                processor.punctuate(time, &mut context).map_err(|ProcessError(failure)| failure)
+                let mut context = Context { state, node, store, out: &outlet, time };
+                let done = match timer {
+                    Some(timer) => processor.on_timer(timer, time, &mut context),
+                    None => processor.punctuate(time, &mut context),
+                };
+                done.map_err(|ProcessError(failure)| failure)
             };
-            self.topology.plan().punctuations.push(Punctuation { every, run: Arc::new(run) });
+            self.topology.plan().punctuations.push(Punctuation { node, every, run: Arc::new(run) });
         }
         self.attach(move |state, record| {
-            let mut context = Context { state, store, out: &out, time: record.timestamp };
+            let mut context = Context { state, node, store, out: &out, time: record.timestamp };
             processor.process(record, &mut context).map_err(|ProcessError(failure)| failure)
         });
         next

@@ -11,6 +11,7 @@ mod fixture;
 mod kafka_streams_parity;
 mod output_routing;
 mod prefix_scans;
+mod processors;
 mod real_broker_parity;
 mod real_node_results;
 mod restoring;
