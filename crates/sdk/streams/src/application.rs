@@ -15,13 +15,14 @@ mod partition_counts;
 mod queries;
 mod restore;
 mod settings;
+mod start_position;
 mod topic_configs;
 mod topic_layout;
 mod worker;
 
 pub use builder::{InvalidSettings, SettingsBuilder};
 pub use queries::QueryError;
-pub use settings::{GroupProtocol, Settings, Updates};
+pub use settings::{GroupProtocol, Guarantee, Settings, StartPosition, Updates};
 
 use crate::dsl::{Topology, TopologyError};
 use crate::serdes::Data;
@@ -165,6 +166,7 @@ impl Application {
             async move {
                 let client = Client::connect(env, settings.client.clone()).await?;
                 let layout = Layout::prepare(client.clone(), plan, &settings).await?;
+                start_position::apply(&client, &layout, &settings).await?;
                 Ok::<_, ApplicationError>((client, layout))
             }
         };

@@ -45,8 +45,8 @@ mod watermark;
 mod window;
 
 pub use application::{
-    Application, ApplicationError, GroupProtocol, InvalidSettings, QueryError, Settings,
-    SettingsBuilder, UnreadableState, Updates,
+    Application, ApplicationError, GroupProtocol, Guarantee, InvalidSettings, QueryError, Settings,
+    SettingsBuilder, StartPosition, UnreadableState, Updates,
 };
 pub use dsl::{
     BatchError, BatchInput, BatchOutput, Cogrouped, CogroupedSessions, CogroupedWindows, Context,
@@ -62,7 +62,7 @@ pub use topology_graph::Every;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
 
 pub use keld_client::{
-    self as client, Address, Bytes, ClientConfig, ClientError, Header, InvalidAddress,
+    self as client, Address, Bytes, ClientConfig, ClientError, Compression, Header, InvalidAddress,
     TransactionError,
 };
 pub use {serde, serde_json};

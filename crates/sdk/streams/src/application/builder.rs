@@ -1,7 +1,7 @@
 //! The validating builder of an application's [`Settings`].
 
-use super::settings::{GroupProtocol, Settings, Updates};
-use keld_client::{ClientBuilder, parse_addresses};
+use super::settings::{GroupProtocol, Guarantee, Settings, StartPosition, Updates};
+use keld_client::{ClientBuilder, Compression, parse_addresses};
 use keld_types::TopicName;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -156,6 +156,37 @@ impl SettingsBuilder {
         self
     }
 
+    /// `compression.type` of all records that the application writes. Default: none.
+    pub fn compression(mut self, compression: Compression) -> Self {
+        self.settings.compression = compression;
+        self
+    }
+
+    /// `linger.ms`: how long the producer waits to fill a batch. Default: 5 ms.
+    pub fn linger(mut self, linger: Duration) -> Self {
+        self.settings.linger = linger;
+        self
+    }
+
+    /// `batch.size`, in bytes, up to 1 MB. Default: 64 KiB.
+    pub fn batch_bytes(mut self, bytes: usize) -> Self {
+        self.settings.batch_bytes = bytes;
+        self
+    }
+
+    /// Where streams start to read a topic without committed offsets. Tables always start at the
+    /// oldest record. Default: [`StartPosition::Earliest`].
+    pub fn start_at(mut self, position: StartPosition) -> Self {
+        self.settings.start_at = position;
+        self
+    }
+
+    /// `processing.guarantee`. Default: [`Guarantee::ExactlyOnce`].
+    pub fn guarantee(mut self, guarantee: Guarantee) -> Self {
+        self.settings.guarantee = guarantee;
+        self
+    }
+
     /// Validates the settings.
     pub fn build(self) -> Result<Settings, InvalidSettings> {
         let mut settings = self.settings;
@@ -175,6 +206,14 @@ impl SettingsBuilder {
             (
                 (1..=1 << 30).contains(&settings.record_bytes_max),
                 "`record_bytes_max` must be between 1 byte and 1 GiB",
+            ),
+            (
+                (1..=1_000_000).contains(&settings.batch_bytes),
+                "`batch.size` must be between 1 byte and 1 MB",
+            ),
+            (
+                !matches!(settings.start_at, StartPosition::Timestamp(..0)),
+                "the timestamp of `start_at` must not be negative",
             ),
             (!settings.session_timeout.is_zero(), "`session.timeout.ms` must be positive"),
             (
@@ -231,6 +270,8 @@ mod tests {
             (Settings::builder("shop", "localhost"), "`bootstrap.servers`"),
             (shop().serve_at("8080"), "`serve_at`"),
             (shop().threads(0), "`threads`"),
+            (shop().batch_bytes(0), "`batch.size`"),
+            (shop().start_at(StartPosition::Timestamp(-1)), "`start_at`"),
             (shop().commit_interval(minute), "`transaction.timeout.ms`"),
             (shop().protocol(GroupProtocol::Streams).session_timeout(minute), "streams.session"),
         ] {

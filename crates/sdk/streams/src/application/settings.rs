@@ -1,6 +1,6 @@
 //! Application configuration.
 
-use keld_client::{ClientConfig, InvalidAddress, parse_addresses};
+use keld_client::{ClientConfig, Compression, InvalidAddress, parse_addresses};
 use keld_env::Address;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,6 +26,31 @@ pub enum Updates {
     /// Emit only the last change per key, at each commit, like the Kafka Streams record cache. This
     /// greatly reduces the output for frequently updated keys.
     Last,
+}
+
+/// Where an application starts to read a topic for which its group has no offsets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum StartPosition {
+    /// The oldest record.
+    #[default]
+    Earliest,
+    /// The end of the topic when the application starts.
+    Latest,
+    /// The first record with this timestamp or a later one, in Unix milliseconds.
+    Timestamp(i64),
+}
+
+/// How often a result can appear in an output topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Guarantee {
+    /// Results are part of the transaction, and become visible at its commit.
+    #[default]
+    ExactlyOnce,
+    /// Results are visible at once, and are repeated after a failure. Offsets and internal topics
+    /// are still written in transactions, so state counts each record once.
+    AtLeastOnce,
 }
 
 /// The configuration of an [`Application`](crate::Application).
@@ -83,6 +108,17 @@ pub struct Settings {
     /// The largest record that the application writes, in bytes. An input record whose output is
     /// larger goes to the dead-letter topic. Default: 32 MiB.
     pub record_bytes_max: usize,
+    /// `compression.type` of all records that the application writes. Default: none.
+    pub compression: Compression,
+    /// `linger.ms`: how long the producer waits to fill a batch. Default: 5 ms.
+    pub linger: Duration,
+    /// `batch.size`, in bytes. Default: 64 KiB.
+    pub batch_bytes: usize,
+    /// Where streams start to read a topic without committed offsets. Tables always start at the
+    /// oldest record. Default: [`StartPosition::Earliest`].
+    pub start_at: StartPosition,
+    /// `processing.guarantee`. Default: [`Guarantee::ExactlyOnce`].
+    pub guarantee: Guarantee,
 }
 
 impl Settings {
@@ -113,11 +149,16 @@ impl Settings {
             ahead_max: Duration::from_secs(24 * 60 * 60),
             fail_on_data_loss: false,
             record_bytes_max: 32 << 20,
+            compression: Compression::None,
+            linger: Duration::from_millis(5),
+            batch_bytes: 64 << 10,
+            start_at: StartPosition::default(),
+            guarantee: Guarantee::default(),
         }
     }
 
     /// The size of a batch with one record of `record_bytes_max`, with room for its framing.
     pub(super) fn batch_bytes_max(&self) -> usize {
-        self.record_bytes_max.saturating_add(64 << 10)
+        self.record_bytes_max.saturating_add(64 << 10).max(self.batch_bytes)
     }
 }

@@ -14,10 +14,10 @@ mod input_partitions;
 mod membership;
 mod watermarks;
 
-use super::ApplicationError;
 use super::instance_state::{Process, StateQuery};
 use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
+use super::{ApplicationError, Guarantee};
 use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::{EXTRACTION_FAILED, Topic};
@@ -25,7 +25,7 @@ use commit::Transaction;
 use input_order::PendingEnds;
 use input_partitions::{Input, Inputs};
 use keld_client::{
-    Client, ClientError, Consumer, ConsumerRecord, ProducerConfig, TransactionConfig,
+    Client, ClientError, Consumer, ConsumerRecord, Producer, ProducerConfig, TransactionConfig,
     TransactionError, TransactionalProducer,
 };
 use keld_env::Monotonic;
@@ -264,11 +264,17 @@ impl Worker {
         transactions.timeout = settings.transaction_timeout;
         let defaults = ProducerConfig::default();
         let config = ProducerConfig {
-            batch_bytes: 64 << 10,
+            compression: settings.compression.into(),
+            linger: settings.linger,
+            batch_bytes: settings.batch_bytes,
             request_bytes_max: settings.batch_bytes_max(),
             buffer_bytes: defaults.buffer_bytes.max(settings.batch_bytes_max()),
             create_topics: false,
             ..defaults
+        };
+        let immediate = match settings.guarantee {
+            Guarantee::ExactlyOnce => None,
+            Guarantee::AtLeastOnce => Some(Producer::new(&client, config.clone())?),
         };
         let producer = TransactionalProducer::init(&client, config, transactions).await?;
         let (consumer, membership) = membership::take(process, &client, thread)?;
@@ -276,7 +282,7 @@ impl Worker {
         Ok(Self {
             process: Arc::clone(process),
             thread,
-            transaction: Transaction::new(producer, client.clone()),
+            transaction: Transaction::new(producer, immediate, client.clone()),
             client,
             consumer,
             membership,
@@ -295,6 +301,10 @@ impl Worker {
     }
 
     async fn leave(self) -> Result<(), ApplicationError> {
+        if let Some(immediate) = self.transaction.immediate {
+            // Records that fail here are not committed, so the task's next owner repeats them.
+            immediate.close(CLOSE_TIMEOUT).await.ok();
+        }
         let closed = self.transaction.producer.close(CLOSE_TIMEOUT).await;
         if let Membership::Streams(member) = self.membership {
             let clock = &*self.process.env.clock;

@@ -3,6 +3,7 @@
 mod added_partitions;
 mod batches;
 mod changelog_retention;
+mod client_settings;
 mod crash_recovery;
 mod data_loss;
 mod error_handlers;

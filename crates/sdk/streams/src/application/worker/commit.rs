@@ -12,7 +12,7 @@ use crate::watermark::WatermarkRecord;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{
-    Admin, Client, Delivery, OffsetAndMetadata, ProducerRecord, TransactionError,
+    Admin, Client, Delivery, OffsetAndMetadata, Producer, ProducerRecord, TransactionError,
     TransactionalProducer,
 };
 use keld_transport::timer;
@@ -23,13 +23,21 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(super) struct Transaction {
     pub(super) producer: TransactionalProducer,
+    /// With `Guarantee::AtLeastOnce`, the producer for all but the internal topics.
+    pub(super) immediate: Option<Producer>,
+    /// The records of `immediate` that must be acknowledged before the next commit.
+    unacknowledged: Vec<Delivery>,
     client: Client,
     is_open: bool,
 }
 
 impl Transaction {
-    pub(super) fn new(producer: TransactionalProducer, client: Client) -> Self {
-        Self { producer, client, is_open: false }
+    pub(super) fn new(
+        producer: TransactionalProducer,
+        immediate: Option<Producer>,
+        client: Client,
+    ) -> Self {
+        Self { producer, immediate, unacknowledged: Vec::new(), client, is_open: false }
     }
 
     pub(super) fn begin(&mut self) -> Result<(), WorkerError> {
@@ -72,7 +80,16 @@ impl Transaction {
 
             let timestamp = Some(timestamp);
             let record = ProducerRecord { topic, partition, timestamp, key, value, headers };
-            self.producer.send(record).await?;
+            let is_internal = matches!(destination, Destination::Sink(sink)
+                if matches!(layout.plan.sinks[sink.0].0, Topic::Repartition(_)));
+            match &self.immediate {
+                Some(immediate) if !is_internal => {
+                    self.unacknowledged.push(immediate.send(record).await?);
+                }
+                _ => {
+                    self.producer.send(record).await?;
+                }
+            }
         }
         Ok(())
     }
@@ -143,6 +160,9 @@ impl Worker {
         }
         self.transaction.begin()?;
         let logged = self.log_changes().await?;
+        for delivery in std::mem::take(&mut self.transaction.unacknowledged) {
+            delivery.await?;
+        }
         let endpoint = endpoint.unwrap_or_default();
         let committed = offsets.iter().map(|(partition, offset)| {
             let offset = OffsetAndMetadata { offset: *offset, metadata: endpoint.clone() };
@@ -243,6 +263,7 @@ impl Worker {
 
     /// Aborts the transaction and rewinds stores and input positions to the last commit.
     pub(super) async fn roll_back(&mut self) -> Result<(), WorkerError> {
+        self.transaction.unacknowledged.clear();
         if self.transaction.is_open {
             self.end(false).await.map_err(WorkerError::into_restart)?;
         }
