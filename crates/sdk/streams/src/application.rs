@@ -7,6 +7,7 @@
 
 mod builder;
 mod changelog_reader;
+mod events;
 mod global_tables;
 mod http_server;
 mod instance_state;
@@ -21,6 +22,7 @@ mod topic_layout;
 mod worker;
 
 pub use builder::{InvalidSettings, SettingsBuilder};
+pub use events::Event;
 pub use queries::QueryError;
 pub use settings::{GroupProtocol, Guarantee, Settings, StartPosition, Updates};
 

@@ -1,5 +1,6 @@
 //! The validating builder of an application's [`Settings`].
 
+use super::events::{Event, Listener};
 use super::settings::{GroupProtocol, Guarantee, Settings, StartPosition, Updates};
 use keld_client::{ClientBuilder, Compression, parse_addresses};
 use keld_types::TopicName;
@@ -184,6 +185,13 @@ impl SettingsBuilder {
     /// `processing.guarantee`. Default: [`Guarantee::ExactlyOnce`].
     pub fn guarantee(mut self, guarantee: Guarantee) -> Self {
         self.settings.guarantee = guarantee;
+        self
+    }
+
+    /// Calls `listen` when tasks are assigned, restore their state and start to run. It runs on the
+    /// processing threads, so it must not block or query the application. Default: no listener.
+    pub fn on_event(mut self, listen: impl Fn(&Event) + Send + Sync + 'static) -> Self {
+        self.settings.listener = Listener::new(Box::new(listen));
         self
     }
 

@@ -185,6 +185,7 @@ async fn metrics(State(router): State<QueryRouter>) -> Response {
         ("read", "Records read from topics", counts.read),
         ("late", "Records that arrived after their window closed", counts.late),
         ("dead", "Records sent to the dead-letter topic", counts.dead),
+        ("skipped", "Failed records that the error handler skipped", counts.skipped),
     ] {
         // Writing to a `String` cannot fail.
         let _ = write!(

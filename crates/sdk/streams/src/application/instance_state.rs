@@ -1,7 +1,7 @@
 //! State shared by the threads of one application instance.
 
 use super::topic_layout::{Layout, TaskId};
-use super::{ApplicationError, Settings};
+use super::{ApplicationError, Event, Settings};
 use crate::store::{AfterSave, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
 use crate::task_state::{Counts, Globals, StoreId, TaskConfig};
 use keld_env::Env;
@@ -285,9 +285,14 @@ impl Process {
 
     /// Records which tasks `thread` owns.
     pub(super) fn set_tasks(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
+        let tasks: Vec<TaskId> = tasks.collect();
         let mut owners = lock(&self.owners);
         owners.retain(|_, home| *home != thread);
-        owners.extend(tasks.map(|task| (task, thread)));
+        owners.extend(tasks.iter().map(|task| (*task, thread)));
+        drop(owners);
+
+        let tasks = tasks.into_iter().map(TaskId::for_event).collect();
+        self.settings.listener.notify(&Event::TasksAssigned { thread, tasks });
     }
 
     /// Returns the exclusive permit to restore the state of the stream task `task`. Waits until

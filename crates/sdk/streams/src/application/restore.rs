@@ -7,7 +7,7 @@
 
 use super::instance_state::{PendingSave, Process, RestorePermit};
 use super::topic_layout::TaskId;
-use super::{ApplicationError, changelog_reader};
+use super::{ApplicationError, Event, changelog_reader};
 use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
 use crate::task_state::{Failure, StoreId};
@@ -323,6 +323,13 @@ impl Restorer {
                 self.settle().await?;
                 return Ok(Restored { task: self.task, logs });
             }
+
+            let positions = self.consumer.next_offsets();
+            let remaining = ends.iter().map(|(partition, end)| {
+                end.get() - positions.get(partition).map_or(0, |it| it.offset.get())
+            });
+            let event = Event::Restoring { task: self.at.for_event(), remaining: remaining.sum() };
+            self.process.settings.listener.notify(&event);
             self.read().await?;
         }
     }

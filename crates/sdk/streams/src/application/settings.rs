@@ -1,5 +1,6 @@
 //! Application configuration.
 
+use super::events::Listener;
 use keld_client::{ClientConfig, Compression, InvalidAddress, parse_addresses};
 use keld_env::Address;
 use std::path::PathBuf;
@@ -119,6 +120,7 @@ pub struct Settings {
     pub start_at: StartPosition,
     /// `processing.guarantee`. Default: [`Guarantee::ExactlyOnce`].
     pub guarantee: Guarantee,
+    pub(super) listener: Listener,
 }
 
 impl Settings {
@@ -154,6 +156,7 @@ impl Settings {
             batch_bytes: 64 << 10,
             start_at: StartPosition::default(),
             guarantee: Guarantee::default(),
+            listener: Listener::default(),
         }
     }
 

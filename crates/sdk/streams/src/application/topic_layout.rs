@@ -25,6 +25,13 @@ pub(super) struct TaskId {
     pub(super) partition: i32,
 }
 
+impl TaskId {
+    /// The task as events name it.
+    pub(super) fn for_event(self) -> (usize, i32) {
+        (self.place + 1, self.partition)
+    }
+}
+
 /// A subtopology with the actual names and partition counts that its topics have in the cluster.
 #[derive(Debug)]
 pub(super) struct SubtopologyLayout {

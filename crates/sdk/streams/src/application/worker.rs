@@ -12,12 +12,13 @@ mod commit;
 mod input_order;
 mod input_partitions;
 mod membership;
+mod partitioner_check;
 mod watermarks;
 
 use super::instance_state::{Process, StateQuery};
 use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
-use super::{ApplicationError, Guarantee};
+use super::{ApplicationError, Event, Guarantee};
 use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::{EXTRACTION_FAILED, Topic};
@@ -32,6 +33,7 @@ use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
 use membership::Membership;
+use partitioner_check::PartitionerCheck;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -427,6 +429,7 @@ impl Worker {
                         let time =
                             plan.event_time(partition.topic.as_str(), fields, record.timestamp);
                         record.timestamp = time.unwrap_or(EXTRACTION_FAILED);
+                        input.partitioner.check(&record, &self.process.settings.listener);
                         input.push(record);
                     }
                     None => left.push(record),
@@ -465,7 +468,8 @@ impl Worker {
             };
             starts.insert(topic.clone(), start);
             let readers = self.process.layout.plan.readers_of(&topic);
-            inputs.add(Input::new((topic, partition), readers, start));
+            let partitioner = PartitionerCheck::new(&self.process.layout, at, &topic);
+            inputs.add(Input::new((topic, partition), readers, start, partitioner));
         }
         let partitions: Vec<TopicPartition> = inputs.partitions().cloned().collect();
         self.consumer.pause(&partitions)?;
@@ -523,7 +527,7 @@ impl Worker {
 
     /// Starts the tasks whose restore has finished.
     fn take_restored(&mut self) -> Result<(), WorkerError> {
-        for work in self.tasks.values_mut() {
+        for (id, work) in &mut self.tasks {
             let Phase::Restoring(restored) = &mut work.phase else { continue };
             let Restored { mut task, logs } = match restored.try_recv() {
                 Ok(Ok(restored)) => restored,
@@ -542,6 +546,7 @@ impl Worker {
             task.load_watermarks()?;
             work.logs = logs;
             work.phase = Phase::Running(Box::new(task), Counts::default());
+            self.process.settings.listener.notify(&Event::Running { task: id.for_event() });
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ mod error_handlers;
 mod event_time;
 mod fixture;
 mod kafka_streams_parity;
+mod listeners;
 mod output_routing;
 mod prefix_scans;
 mod processors;

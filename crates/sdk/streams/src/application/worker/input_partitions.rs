@@ -1,5 +1,6 @@
 //! A task's input partitions: their record queues and offsets.
 
+use super::partitioner_check::PartitionerCheck;
 use crate::task_state::Source;
 use crate::topology_graph::Topic;
 use keld_client::ConsumerRecord;
@@ -14,6 +15,7 @@ const WAITING_MAX: usize = 5_000;
 #[derive(Debug)]
 pub(super) struct Input {
     pub(super) partition: TopicPartition,
+    pub(super) partitioner: PartitionerCheck,
     topic: Topic,
     /// The indexes of the topology's source nodes that read this input partition's topic.
     readers: Vec<usize>,
@@ -42,9 +44,11 @@ impl Input {
         (topic, partition): (Topic, TopicPartition),
         readers: Vec<usize>,
         start: Offset,
+        partitioner: PartitionerCheck,
     ) -> Self {
         Self {
             partition,
+            partitioner,
             topic,
             readers,
             queue: VecDeque::new(),
