@@ -100,6 +100,8 @@ pub(crate) struct Store {
     counters_before: Counters,
     /// The approximate memory use of the state store's in-memory entries, in bytes.
     bytes: usize,
+    /// The number of entries. It is exact only in a store that stays entirely in memory.
+    len: usize,
     keyspace: Option<Keyspace>,
     /// Whether some of the state store's entries are not in memory and exist only on disk.
     is_partly_out: bool,
@@ -120,6 +122,7 @@ impl Store {
             counters,
             counters_before: counters,
             bytes: 0,
+            len: 0,
             keyspace: None,
             is_partly_out: false,
             run: RestoreBuffer::default(),
@@ -294,6 +297,7 @@ impl Store {
     fn set(&mut self, key: &[u8], entry: Option<Entry>, is_change: bool) {
         let time = entry.as_ref().and_then(|new| self.shape.kind.time_of(key, new.time));
         let new_size = size(key, entry.as_ref());
+        self.len += usize::from(entry.is_some());
         let known = match self.slots.get_mut(key) {
             Some(slot) => {
                 let old = std::mem::replace(&mut slot.entry, entry);
@@ -324,6 +328,7 @@ impl Store {
             }
         };
         self.bytes += new_size;
+        self.len = self.len.saturating_sub(usize::from(known.is_some()));
         if let Some(time) = time {
             self.counters.latest = self.counters.latest.max(time);
             // An updated key stays indexed under its first timestamp and is rechecked when that
@@ -427,6 +432,19 @@ impl Store {
         found
     }
 
+    /// Returns the earliest entry of a store that is scanned by time, if the store has more than
+    /// `len_max` entries.
+    pub(crate) fn earliest_beyond(&mut self, len_max: usize) -> Option<(Raw, Entry)> {
+        while self.len > len_max {
+            let time = *self.by_time.first_key_value()?.0;
+            // This also drops the index entries of `time` that are stale.
+            if let Some(earliest) = self.between(time, time).into_iter().next() {
+                return Some(earliest);
+            }
+        }
+        None
+    }
+
     pub(crate) fn is_changed(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -486,6 +504,7 @@ impl Store {
     fn forget(&mut self, key: &[u8]) {
         if let Some(slot) = self.slots.remove(key) {
             self.bytes = self.bytes.saturating_sub(size(key, slot.entry.as_ref()));
+            self.len = self.len.saturating_sub(usize::from(slot.entry.is_some()));
         }
     }
 

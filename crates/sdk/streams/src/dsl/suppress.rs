@@ -1,10 +1,10 @@
 //! Suppression: buffers table updates and emits only the latest per key.
 
 use super::table::{Delta, Row, Table};
-use crate::record_forwarding::Change;
+use crate::record_forwarding::{Change, OperatorResult};
 use crate::serdes::Data;
-use crate::store::{Kind, StoreOptions};
-use crate::task_state::State;
+use crate::store::{Entry, Kind, Raw, StoreOptions};
+use crate::task_state::{State, StateError};
 use crate::window::{Windowed, millis};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,18 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     /// That period is measured in stream time, so nothing is emitted while no records arrive.
     /// `name` names the state store.
     pub fn suppress(&self, name: &str, for_at_least: Duration) -> Table<'t, K, V> {
-        self.hold_back(name, millis(for_at_least), |_, came| came, false)
+        self.suppress_bounded(name, for_at_least, usize::MAX)
+    }
+
+    /// Like [`suppress`](Self::suppress), but each task holds at most `keys_max` keys, and emits
+    /// the oldest update early to make room.
+    pub fn suppress_bounded(
+        &self,
+        name: &str,
+        for_at_least: Duration,
+        keys_max: usize,
+    ) -> Table<'t, K, V> {
+        self.hold_back(name, (millis(for_at_least), keys_max), |_, came| came, false)
     }
 }
 
@@ -26,13 +37,23 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
     /// Directly after an aggregation, [`on_close`](super::GroupedWindows::on_close) does the same
     /// without an extra store.
     pub fn suppress_until_closed(&self, name: &str) -> Table<'t, Windowed<K>, V> {
+        self.suppress_until_closed_bounded(name, usize::MAX)
+    }
+
+    /// Like [`suppress_until_closed`](Self::suppress_until_closed), but the application stops if a
+    /// task holds more than `windows_max` windows, because an early result would not be final.
+    pub fn suppress_until_closed_bounded(
+        &self,
+        name: &str,
+        windows_max: usize,
+    ) -> Table<'t, Windowed<K>, V> {
         let closes_after = self.closes_after.unwrap_or_else(|| {
             self.topology.problem(format!(
                 "`{name}` waits until windows close, but the table does not come from windows"
             ));
             0
         });
-        self.hold_back(name, closes_after, |key, _| key.window.end, true)
+        self.hold_back(name, (closes_after, windows_max), |key, _| key.window.end, true)
     }
 }
 
@@ -51,7 +72,7 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     fn hold_back(
         &self,
         name: &str,
-        wait: i64,
+        (wait, keys_max): (i64, usize),
         since: impl Fn(&K, i64) -> i64 + Send + Sync + 'static,
         is_final: bool,
     ) -> Table<'t, K, V> {
@@ -71,6 +92,10 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         };
         let (mut table, out) = Table::new(self.topology, node, Arc::new(view));
         table.closes_after = self.closes_after;
+        let full = format!(
+            "the buffer of `{name}` has more than {keys_max} open windows: raise its bound, or \
+             shorten the grace period"
+        );
         self.attach(move |state, key, change| {
             let came = change.timestamp;
             let (_, now) = state.store_mut(store).see(came);
@@ -81,7 +106,8 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             };
             let held: BufferedChange<V> = (came, Delta { old, new: change.new.cloned() });
             state.put(store, &at, since, &held)?;
-            for (key, entry) in state.store_mut(store).between(i64::MIN, now - wait) {
+
+            let emit = |state: &mut State, (key, entry): (Raw, Entry)| -> OperatorResult {
                 state.store_mut(store).remove(&key);
                 let (timestamp, held): BufferedChange<V> = state.read(store, &entry.value)?;
                 // No tombstone is needed for a window that was never emitted.
@@ -91,6 +117,16 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
                     let key: K = state.read(store, &key)?;
                     out.send(state, &key, change)?;
                 }
+                Ok(())
+            };
+            for due in state.store_mut(store).between(i64::MIN, now - wait) {
+                emit(state, due)?;
+            }
+            while let Some(oldest) = state.store_mut(store).earliest_beyond(keys_max) {
+                if is_final {
+                    return Err(StateError::Stopped(full.clone()).into());
+                }
+                emit(state, oldest)?;
             }
             Ok(())
         });

@@ -2,6 +2,7 @@
 
 mod added_partitions;
 mod batches;
+mod bounded_suppression;
 mod changelog_retention;
 mod client_settings;
 mod crash_recovery;
