@@ -14,6 +14,7 @@ mod sinks;
 mod stream;
 mod suppress;
 mod table;
+mod versioned_table;
 mod watermarks;
 mod windowed;
 
@@ -23,6 +24,7 @@ pub use grouped_stream::{Cogrouped, CogroupedSessions, CogroupedWindows, Grouped
 pub use process::{Context, KeyValueStore, ProcessError, Processor, Stores, WindowStore};
 pub use stream::Stream;
 pub use table::{GroupedTable, Table};
+pub use versioned_table::VersionedTable;
 pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::error_handler::{ErrorHandler, ErrorResponse, InputRecord};

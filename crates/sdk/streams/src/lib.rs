@@ -51,7 +51,8 @@ pub use application::{
 pub use dsl::{
     BatchError, BatchInput, BatchOutput, Cogrouped, CogroupedSessions, CogroupedWindows, Context,
     GlobalTable, Grouped, GroupedSessions, GroupedTable, GroupedWindows, KeyValueStore,
-    ProcessError, Processor, Stores, Stream, Table, Topology, TopologyError, WindowStore,
+    ProcessError, Processor, Stores, Stream, Table, Topology, TopologyError, VersionedTable,
+    WindowStore,
 };
 pub use error_handler::{ErrorResponse, InputRecord};
 pub use record_forwarding::Record;

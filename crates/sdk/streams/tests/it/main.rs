@@ -28,5 +28,6 @@ mod threads;
 mod tokio_runtime;
 mod topic_deletion;
 mod topologies;
+mod versioned_tables;
 mod wall_clock_punctuation;
 mod watermarks;
