@@ -152,6 +152,14 @@ impl Topology {
         self.plan().watermarked.insert(name.to_owned());
     }
 
+    /// Lets this topology share a group with instances that lack the store `name`, for a rolling
+    /// upgrade. The store misses the records that those instances process.
+    ///
+    /// Keep the call in later versions, unless all instances are stopped for the upgrade.
+    pub fn added_store(&self, name: &str) {
+        self.plan().added_stores.insert(name.to_owned());
+    }
+
     /// Closes windows by watermarks instead of stream time.
     ///
     /// A window then closes once every input partition has passed its end plus the grace period,

@@ -231,6 +231,8 @@ pub(crate) struct Plan {
     pub(crate) lifetimes: BTreeMap<String, i64>,
     /// The names of the stores whose time to live follows the watermark instead of stream time.
     pub(crate) watermarked: BTreeSet<String>,
+    /// The names of the stores that other members of the group may lack.
+    pub(crate) added_stores: BTreeSet<String>,
     pub(crate) error_handler: ErrorHandler,
     /// Validation errors, reported in `TopologyError`.
     pub(crate) problems: Vec<String>,
@@ -317,6 +319,11 @@ impl Plan {
                 None => "the topology has no state store of this name",
             };
             self.problems.push(format!("cannot set an expiry for `{name}`: {problem}"));
+        }
+        for name in &self.added_stores {
+            if !self.stores.iter().any(|store| store.name == *name) {
+                self.problems.push(format!("`added_store` names `{name}`, which is not a store"));
+            }
         }
         let read = self.readers.iter().map(|reader| &reader.topic);
         let read: BTreeSet<&Topic> = read.collect();

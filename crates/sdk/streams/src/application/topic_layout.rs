@@ -312,6 +312,12 @@ impl Layout {
         stateful.map(|place| usize::try_from(place.partitions).unwrap_or(0)).sum()
     }
 
+    fn is_log_of_added_store(&self, log: &TopicName) -> bool {
+        let mut stores = self.plan.stores.iter().zip(&self.logs);
+        stores
+            .any(|(store, its_log)| its_log == log && self.plan.added_stores.contains(&store.name))
+    }
+
     /// A hash of the application's input and changelog topics. Application instances must have the
     /// same hash to be in one group.
     pub(super) fn fingerprint(&self) -> String {
@@ -321,8 +327,9 @@ impl Layout {
                 // Writing to a `String` cannot fail.
                 let _ = write!(text, "{name} ");
             }
-            for store in &place.part.stores {
-                let _ = write!(text, "{} ", self.logs[store.0]);
+            let logs = place.part.stores.iter().map(|store| &self.logs[store.0]);
+            for log in logs.filter(|log| !self.is_log_of_added_store(log)) {
+                let _ = write!(text, "{log} ");
             }
             text.push('\n');
         }
@@ -339,6 +346,7 @@ impl Layout {
                 matches!(topic, Topic::Repartition(_)) && place.part.nodes.contains(node)
             });
             let mut changelogs = changelogs.clone();
+            changelogs.retain(|topic| !self.is_log_of_added_store(&topic.name));
             // The broker derives the partition count from the number of tasks.
             changelogs.iter_mut().for_each(|topic| topic.partitions = None);
             SubtopologySpec {

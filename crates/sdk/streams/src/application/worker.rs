@@ -248,8 +248,8 @@ impl Worker {
             let timeout = process.settings.session_timeout + CLOSE_TIMEOUT;
             if refused_since.is_some_and(|since| now.saturating_sub(since) > timeout) {
                 return Err(ApplicationError::Topics(format!(
-                    "a different topology uses this application ID: choose another ID, or stop its \
-                     instances ({reason})"
+                    "a different topology uses this application ID: choose another ID, stop its \
+                     instances, or name the new stores in `Topology::added_store` ({reason})"
                 )));
             }
             process.discard(&damaged)?;

@@ -18,6 +18,7 @@ mod processors;
 mod real_broker_parity;
 mod real_node_results;
 mod restoring;
+mod rolling_upgrade;
 mod schemas;
 mod shop;
 mod state_and_queries;
