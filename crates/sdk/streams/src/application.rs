@@ -13,6 +13,7 @@ mod http_server;
 mod instance_state;
 mod manifest;
 mod partition_counts;
+mod pattern_inputs;
 mod queries;
 mod restore;
 mod settings;
@@ -69,6 +70,13 @@ pub enum ApplicationError {
         before: i32,
         /// Its current partition count.
         now: i32,
+    },
+    /// A new topic matches the pattern of [`Topology::stream_matching`]. The next start reads it.
+    #[error("the new topic {topic} matches an input pattern: restart the application")]
+    #[non_exhaustive]
+    TopicAdded {
+        /// The new topic.
+        topic: String,
     },
     /// The topology has chosen to stop, for example in [`Topology::on_error`]. The next start
     /// processes the same records again.
@@ -154,11 +162,10 @@ impl Application {
     }
 
     fn start_plan(
-        plan: Plan,
+        mut plan: Plan,
         description: String,
         settings: Settings,
     ) -> Result<Self, ApplicationError> {
-        let plan = Arc::new(plan);
         let threads = settings.threads.max(1);
         // Extra blocking threads, because state writers spend half their time waiting for the disk.
         let runtime = OsRuntime::start(threads, 4)?;
@@ -167,7 +174,8 @@ impl Application {
             let (env, settings) = (env.clone(), settings.clone());
             async move {
                 let client = Client::connect(env, settings.client.clone()).await?;
-                let layout = Layout::prepare(client.clone(), plan, &settings).await?;
+                pattern_inputs::expand(&client, &mut plan, &settings).await?;
+                let layout = Layout::prepare(client.clone(), Arc::new(plan), &settings).await?;
                 start_position::apply(&client, &layout, &settings).await?;
                 Ok::<_, ApplicationError>((client, layout))
             }

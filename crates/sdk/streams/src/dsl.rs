@@ -80,6 +80,22 @@ impl Topology {
         self.read(Topic::External(topic.to_owned()))
     }
 
+    /// Reads all topics that match `pattern`, in which `*` stands for any characters, except the
+    /// topics that the application writes. Needs the classic group protocol.
+    ///
+    /// When another topic matches, the application stops with
+    /// [`TopicAdded`](crate::ApplicationError::TopicAdded), and reads it after the next start.
+    pub fn stream_matching<K: Field, V: Field>(&self, pattern: &str) -> Stream<'_, K, V> {
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"._-*".contains(&byte);
+        if !pattern.contains('*') || !pattern.bytes().all(is_valid) {
+            self.problem(format!(
+                "`{pattern}` is not a topic pattern: use a topic name with `*` for any characters"
+            ));
+        }
+        self.plan().patterns.insert(pattern.to_owned());
+        self.stream(pattern)
+    }
+
     /// Reads a topic as a table of the latest value per key. A null value deletes the key.
     ///
     /// The topic serves as the table's changelog and should be compacted.

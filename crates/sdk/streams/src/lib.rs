@@ -40,6 +40,7 @@ mod store;
 mod task;
 mod task_state;
 mod test_driver;
+mod topic_patterns;
 mod topology_graph;
 mod watermark;
 mod window;

@@ -212,6 +212,8 @@ pub(crate) struct FixedWindowPlan {
 pub(crate) struct Plan {
     pub(crate) nodes: Vec<Node>,
     pub(crate) readers: Vec<Reader>,
+    /// The topic patterns. Until they are expanded, each is the topic name of its source nodes.
+    pub(crate) patterns: BTreeSet<String>,
     /// The timestamp extractors, by input topic.
     pub(crate) extractors: BTreeMap<String, Arc<ExtractTimestamp>>,
     pub(crate) sinks: Vec<(Topic, NodeId)>,

@@ -18,7 +18,7 @@ mod watermarks;
 use super::instance_state::{Process, StateQuery};
 use super::restore::{Restored, Restorer};
 use super::topic_layout::TaskId;
-use super::{ApplicationError, Event, Guarantee};
+use super::{ApplicationError, Event, Guarantee, pattern_inputs};
 use crate::task::Task;
 use crate::task_state::{Counts, StateError, StoreId};
 use crate::topology_graph::{EXTRACTION_FAILED, Topic};
@@ -211,6 +211,7 @@ impl Worker {
                     Ok(()) => return worker.leave().await,
                     Err(WorkerError::Fatal(
                         error @ (ApplicationError::PartitionsAdded { .. }
+                        | ApplicationError::TopicAdded { .. }
                         | ApplicationError::Stopped(_)),
                     )) => {
                         // The next start need not wait for this member's session to time out.
@@ -393,6 +394,8 @@ impl Worker {
             return Ok(());
         };
         layout.check_growth(&known).map_err(WorkerError::Fatal)?;
+        let checked = pattern_inputs::check(&self.client, &layout.plan, &self.process.settings);
+        checked.await.map_err(WorkerError::Fatal)?;
 
         let is_gone = |name: &TopicName| {
             let refused = known.refused.get(name);

@@ -28,6 +28,7 @@ mod test_driver;
 mod threads;
 mod tokio_runtime;
 mod topic_deletion;
+mod topic_patterns;
 mod topologies;
 mod versioned_tables;
 mod wall_clock_punctuation;
