@@ -12,7 +12,7 @@ mod global_tables;
 mod http_server;
 mod instance_state;
 mod manifest;
-mod partition_counts;
+pub(crate) mod partition_counts;
 mod pattern_inputs;
 mod queries;
 mod restore;

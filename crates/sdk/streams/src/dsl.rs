@@ -45,6 +45,12 @@ pub struct TopologyError {
     problems: Vec<String>,
 }
 
+impl TopologyError {
+    pub(crate) fn new(problem: String) -> Self {
+        Self { problems: vec![problem] }
+    }
+}
+
 /// The processing graph of an application: its sources, operators and sinks.
 ///
 /// ```

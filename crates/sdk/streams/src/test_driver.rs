@@ -1,21 +1,26 @@
 //! A test driver that runs a topology without a broker, on a manually advanced clock.
 
+mod tasks;
+
+use crate::application::partition_counts;
 use crate::dsl::{Topology, TopologyError};
-use crate::serdes::{BadData, Data, Field, schema_headers};
-use crate::task::Task;
+use crate::serdes::{BadData, Data, Field, encode, schema_headers};
 use crate::task_state::{
-    Counts, Destination, GlobalId, Globals, OutputRecord, Source, StateError, StoreId, TaskConfig,
+    Counts, Destination, GlobalId, Globals, OutputRecord, Source, StateError, StoreId,
 };
-use crate::topology_graph::{EXTRACTION_FAILED, Plan, Subtopology, Topic};
-use crate::watermark::{UpstreamTask, WatermarkRecord, WatermarkTracker};
+use crate::topology_graph::{EXTRACTION_FAILED, Plan, Topic};
+use crate::watermark::WatermarkRecord;
 use crate::window::millis;
+use keld_client::partition_for_key;
 use keld_types::TopicName;
 use std::collections::{BTreeMap, VecDeque};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
+use tasks::{DriverTask, DriverWatermark};
 
-/// Runs a topology in memory for tests, as if every topic had one partition.
+/// Runs a topology in memory for tests. [`new`](Self::new) runs it in one task, and
+/// [`with_partitions`](Self::with_partitions) in the tasks that it would have on a cluster.
 ///
 /// ```
 /// use keld_streams::{TestDriver, Topology};
@@ -32,16 +37,19 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct TestDriver {
     plan: Arc<Plan>,
-    task: Task,
+    tasks: Vec<DriverTask>,
+    /// The partition count of each topic. The default is 1.
+    partitions: BTreeMap<Topic, i32>,
+    /// The number of records without a key so far, which go to the partitions in turn.
+    unkeyed: i32,
     globals: Arc<Globals>,
     wall_ms: i64,
-    /// For each topic of the test driver, the offset that its next record will get.
-    offsets: BTreeMap<Topic, i64>,
+    /// The offset of the next record in each partition.
+    offsets: BTreeMap<(Topic, i32), i64>,
     /// The output records that the test has not read yet, by topic. The key `None` holds the
     /// dead-letter records.
     written: BTreeMap<Option<Topic>, VecDeque<OutputRecord>>,
-    /// Each subtopology with its watermark. Empty unless the topology uses watermarks.
-    watermarks: Vec<(Subtopology, WatermarkTracker)>,
+    watermarks: Vec<DriverWatermark>,
 }
 
 impl TestDriver {
@@ -49,12 +57,90 @@ impl TestDriver {
     pub fn new(topology: Topology) -> Result<Self, TopologyError> {
         let plan = Arc::new(topology.into_plan()?);
         let globals = Globals::new(plan.globals.len());
-        let mut task = Task::new(&plan, &globals, TaskConfig::default());
-        let started = task.load_watermarks().and_then(|()| task.punctuate(0));
-        started.unwrap_or_else(|error| unreadable(&error));
-        let watermarks = watermark_trackers(&plan);
-        let (offsets, written) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { task, plan, globals, wall_ms: 0, offsets, written, watermarks })
+        let tasks = vec![DriverTask::new(&plan, &globals, None, 0)];
+        let task_counts = vec![1; plan.parts().len()];
+        Ok(Self::start(plan, globals, tasks, &task_counts, BTreeMap::new()))
+    }
+
+    /// Creates a driver with a task for each subtopology and partition, each with its own stores and
+    /// stream time. `topics` has the partition counts of the input topics, for which the default is
+    /// 1, and the topics that patterns can match.
+    ///
+    /// Fails where an application would not start, as with a join of topics whose counts differ.
+    pub fn with_partitions(
+        topology: Topology,
+        topics: &[(&str, i32)],
+    ) -> Result<Self, TopologyError> {
+        let mut plan = topology.into_plan()?;
+        let names: Vec<&str> = topics.iter().map(|(name, _)| *name).collect();
+        plan.expand_patterns(&names).map_err(TopologyError::new)?;
+        let plan = Arc::new(plan);
+
+        let mut partitions = BTreeMap::new();
+        for (name, count) in topics {
+            if *count < 1 || !has_topic(&plan, name) && plan.patterns.is_empty() {
+                return Err(TopologyError::new(format!(
+                    "cannot give topic {name} {count} partitions: name a topic of the topology, \
+                     and a positive count"
+                )));
+            }
+            partitions.insert(Topic::External((*name).to_owned()), *count);
+        }
+        let inputs = plan.readers.iter().map(|reader| &reader.topic);
+        let inputs = inputs.filter(|topic| matches!(topic, Topic::External(_)));
+        let inputs =
+            inputs.map(|topic| (topic_name(topic), partitions.get(topic).copied().unwrap_or(1)));
+        let counts = partition_counts::for_inputs(&plan, &inputs.collect());
+        let counts = counts.map_err(TopologyError::new)?;
+
+        let globals = Globals::new(plan.globals.len());
+        let mut tasks = Vec::new();
+        for (subtopology, counts) in plan.parts().into_iter().zip(&counts) {
+            for topic in subtopology.topics.iter().filter(|it| matches!(it, Topic::Repartition(_)))
+            {
+                partitions.insert(topic.clone(), counts.keys);
+            }
+            for partition in 0..counts.tasks {
+                tasks.push(DriverTask::new(&plan, &globals, Some(subtopology.clone()), partition));
+            }
+        }
+        let task_counts: Vec<i32> = counts.iter().map(|counts| counts.tasks).collect();
+        Ok(Self::start(plan, globals, tasks, &task_counts, partitions))
+    }
+
+    fn start(
+        plan: Arc<Plan>,
+        globals: Arc<Globals>,
+        tasks: Vec<DriverTask>,
+        task_counts: &[i32],
+        partitions: BTreeMap<Topic, i32>,
+    ) -> Self {
+        let mut driver = Self {
+            watermarks: tasks::watermarks(&plan, task_counts, &partitions),
+            plan,
+            tasks,
+            partitions,
+            unkeyed: 0,
+            globals,
+            wall_ms: 0,
+            offsets: BTreeMap::new(),
+            written: BTreeMap::new(),
+        };
+        driver.punctuate();
+        driver
+    }
+
+    /// Replaces all tasks with new ones that restore their stores from the changelogs, as after a
+    /// crash. Stream time and timers start anew.
+    pub fn restart(&mut self) {
+        self.deliver();
+        for task in &mut self.tasks {
+            task.restart(&self.plan, &self.globals);
+        }
+        for watermark in &mut self.watermarks {
+            watermark.tracker.reset(self.wall_ms);
+        }
+        self.punctuate();
     }
 
     /// Returns a handle for writing to or reading from topic `name`.
@@ -64,11 +150,10 @@ impl TestDriver {
     /// If the topology has no such topic.
     pub fn topic<K: Field, V: Field>(&mut self, name: &str) -> TestTopic<'_, K, V> {
         let topic = Topic::External(name.to_owned());
-        let is_known = self.plan.has_dynamic_sinks
-            || self.plan.readers.iter().any(|reader| reader.topic == topic)
-            || self.plan.sinks.iter().any(|(sink, _)| *sink == topic)
-            || self.plan.globals.iter().any(|global| global.topic == name);
-        assert!(is_known, "the topology neither reads nor writes a topic `{name}`");
+        assert!(
+            has_topic(&self.plan, name),
+            "the topology neither reads nor writes a topic `{name}`"
+        );
         TestTopic { driver: self, topic, types: PhantomData }
     }
 
@@ -82,9 +167,9 @@ impl TestDriver {
     /// watermark of an idle topic follows the clock.
     pub fn advance(&mut self, duration: Duration) {
         self.wall_ms += millis(duration);
-        self.task.punctuate(self.wall_ms).unwrap_or_else(|error| unreadable(&error));
+        self.punctuate();
         self.deliver();
-        for (subtopology, tracker) in &mut self.watermarks {
+        for DriverWatermark { subtopology, tracker, .. } in &mut self.watermarks {
             for topic in &subtopology.topics {
                 tracker.observe_end(&topic_name(topic), self.wall_ms);
             }
@@ -101,11 +186,11 @@ impl TestDriver {
         let place = self.plan.stores.iter().position(|store| store.name == name);
         let store =
             StoreId(place.unwrap_or_else(|| panic!("the topology has no state store `{name}`")));
-        let state = self.task.state_mut();
-        let key =
-            state.raw(key).unwrap_or_else(|error| panic!("cannot serialize the key: {error}"));
-        let found = state.get(store, &key);
-        found.unwrap_or_else(|error| unreadable(&error)).map(|(_, value)| value)
+        let key = encode(key).unwrap_or_else(|error| panic!("cannot serialize the key: {error}"));
+        self.tasks.iter_mut().find_map(|task| {
+            let found = task.task.state_mut().get::<V>(store, &key);
+            found.unwrap_or_else(|error| unreadable(&error)).map(|(_, value)| value)
+        })
     }
 
     /// Returns the error message of each record that was dead-lettered since the last call.
@@ -122,11 +207,40 @@ impl TestDriver {
 
     /// Returns the counts of read, late and dead-lettered records.
     pub fn counts(&self) -> Counts {
-        self.task.counts()
+        let mut total = Counts::default();
+        for task in &self.tasks {
+            for counts in task.earlier_counts.iter().copied().chain([task.task.counts()]) {
+                total.read += counts.read;
+                total.late += counts.late;
+                total.dead += counts.dead;
+                total.skipped += counts.skipped;
+            }
+        }
+        total
+    }
+
+    fn punctuate(&mut self) {
+        for task in &mut self.tasks {
+            task.task.punctuate(self.wall_ms).unwrap_or_else(|error| unreadable(&error));
+        }
+    }
+
+    fn partition_count(&self, topic: &Topic) -> i32 {
+        self.partitions.get(topic).copied().unwrap_or(1)
+    }
+
+    /// The partition that a producer chooses by default.
+    fn partition_for(&mut self, topic: &Topic, key: Option<&[u8]>) -> i32 {
+        let count = self.partition_count(topic);
+        if let Some(partition) = key.and_then(|key| partition_for_key(key, count)) {
+            return partition.get();
+        }
+        self.unkeyed = self.unkeyed.wrapping_add(1);
+        self.unkeyed.rem_euclid(count)
     }
 
     fn process(&mut self, topic: &Topic, mut source: Source) {
-        let offset = self.offsets.entry(topic.clone()).or_default();
+        let offset = self.offsets.entry((topic.clone(), source.partition)).or_default();
         source.offset = *offset;
         *offset += 1;
         let globals = self.plan.globals.iter().enumerate();
@@ -143,44 +257,56 @@ impl TestDriver {
         let fields = (source.key.as_deref(), source.value.as_deref());
         let time = self.plan.event_time(source.topic.as_str(), fields, source.timestamp);
         source.timestamp = time.unwrap_or(EXTRACTION_FAILED);
-        if self.task.timestamp_error(source.timestamp, self.wall_ms).is_none() {
-            for (_, tracker) in &mut self.watermarks {
-                tracker.observe_record(&source.topic, source.timestamp, self.wall_ms);
+
+        // A global table has no task.
+        let task = self.tasks.iter_mut().find(|task| task.reads(topic, source.partition));
+        let Some(DriverTask { task, .. }) = task else { return };
+        if task.timestamp_error(source.timestamp, self.wall_ms).is_none() {
+            for watermark in &mut self.watermarks {
+                if watermark.id.partition == source.partition {
+                    watermark.tracker.observe_record(&source.topic, source.timestamp, self.wall_ms);
+                }
             }
         }
-        let readers = self.plan.readers_of(topic);
-        let done = self.task.process(&readers, source, self.wall_ms);
-        done.and_then(|()| self.task.punctuate(self.wall_ms))
-            .unwrap_or_else(|error| unreadable(&error));
+        let done = task.process(&self.plan.readers_of(topic), source, self.wall_ms);
+        done.and_then(|()| task.punctuate(self.wall_ms)).unwrap_or_else(|error| unreadable(&error));
     }
 
     /// Closes windows and passes the watermarks downstream. Each round passes them through at least
     /// one more repartition topic.
     fn close_windows(&mut self) {
+        let rounds = self.watermarks.last().map_or(0, |last| last.id.subtopology + 1);
         let count = self.watermarks.len();
-        for index in (0..count).flat_map(|_round| 0..count) {
-            let (subtopology, tracker) = &self.watermarks[index];
-            let sender = UpstreamTask { subtopology: index, partition: 0 };
-            let record = WatermarkRecord { sender, watermark: tracker.watermark() };
-            let closed = self.task.close_windows(&subtopology.stores, record.watermark);
-            closed.unwrap_or_else(|error| unreadable(&error));
+        for index in (0..rounds).flat_map(|_round| 0..count) {
+            let DriverWatermark { id, subtopology, tracker } = &self.watermarks[index];
+            let record = WatermarkRecord { sender: *id, watermark: tracker.watermark() };
+            for task in &mut self.tasks {
+                if subtopology.topics.iter().any(|topic| task.reads(topic, id.partition)) {
+                    let closed = task.task.close_windows(&subtopology.stores, record.watermark);
+                    closed.unwrap_or_else(|error| unreadable(&error));
+                }
+            }
             self.deliver();
-            for (reader, tracker) in &mut self.watermarks {
-                for topic in &reader.topics {
+            for DriverWatermark { subtopology, tracker, .. } in &mut self.watermarks {
+                for topic in &subtopology.topics {
                     tracker.observe_upstream(&topic_name(topic), record);
                 }
             }
         }
     }
 
-    /// Delivers the stream task's output records to the test driver's topics. Records for a topic
-    /// that the topology also reads, such as a repartition topic, are processed in turn.
+    /// Commits the tasks and delivers their output records to the test driver's topics. Records for
+    /// a topic that the topology also reads, such as a repartition topic, are processed in turn.
     fn deliver(&mut self) {
         let mut waiting: VecDeque<(Topic, Source)> = VecDeque::new();
         loop {
-            self.task.flush_batches().unwrap_or_else(|error| unreadable(&error));
-            self.task.commit();
-            for written in std::mem::take(self.task.written()) {
+            let mut outputs = Vec::new();
+            for task in &mut self.tasks {
+                task.commit();
+                outputs.append(task.task.written());
+            }
+
+            for written in outputs {
                 let topic = match &written.destination {
                     Destination::Sink(sink) => Some(self.plan.sinks[sink.0].0.clone()),
                     Destination::Named(name) => Some(Topic::External(name.to_string())),
@@ -189,9 +315,14 @@ impl TestDriver {
                 if let Some(topic) = &topic
                     && self.plan.readers.iter().any(|reader| reader.topic == *topic)
                 {
+                    let partition =
+                        match written.partitioning.partition(self.partition_count(topic)) {
+                            Some(chosen) => chosen.get(),
+                            None => self.partition_for(topic, written.key.as_deref()),
+                        };
                     let source = Source {
                         topic: topic_name(topic),
-                        partition: 0,
+                        partition,
                         offset: 0,
                         timestamp: written.timestamp,
                         key: written.key.clone(),
@@ -208,26 +339,17 @@ impl TestDriver {
     }
 }
 
-fn topic_name(topic: &Topic) -> TopicName {
-    TopicName::new(topic.name("test"))
+/// Whether the topology can read or write the topic `name`.
+fn has_topic(plan: &Plan, name: &str) -> bool {
+    let topic = Topic::External(name.to_owned());
+    plan.has_dynamic_sinks
+        || plan.readers.iter().any(|reader| reader.topic == topic)
+        || plan.sinks.iter().any(|(sink, _)| *sink == topic)
+        || plan.globals.iter().any(|global| global.topic == name)
 }
 
-fn watermark_trackers(plan: &Plan) -> Vec<(Subtopology, WatermarkTracker)> {
-    let Some(idle_timeout_ms) = plan.idle_timeout_ms else { return Vec::new() };
-    let all = plan.parts();
-    let tracker = |reader: &Subtopology| {
-        let mut tracker = WatermarkTracker::new(idle_timeout_ms);
-        for topic in &reader.topics {
-            if let Topic::External(_) = topic {
-                tracker.add_input(topic_name(topic), 0);
-            }
-            for subtopology in (0..all.len()).filter(|it| all[*it].repartitions_to(topic, plan)) {
-                tracker.add_upstream(topic_name(topic), UpstreamTask { subtopology, partition: 0 });
-            }
-        }
-        tracker
-    };
-    all.iter().map(|reader| (reader.clone(), tracker(reader))).collect()
+fn topic_name(topic: &Topic) -> TopicName {
+    TopicName::new(topic.name("test"))
 }
 
 fn unreadable(error: &StateError) -> ! {
@@ -258,12 +380,13 @@ impl<K: Field, V: Field> TestTopic<'_, K, V> {
     ///
     /// If the key or value cannot be serialized, or state cannot be read.
     pub fn send(&mut self, key: K, value: V, timestamp: i64) {
+        let key = fitting(key.to_field(), &self.topic);
         let source = Source {
             topic: topic_name(&self.topic),
-            partition: 0,
+            partition: self.driver.partition_for(&self.topic, key.as_deref()),
             offset: 0,
             timestamp,
-            key: fitting(key.to_field(), &self.topic),
+            key,
             value: fitting(value.to_field(), &self.topic),
             headers: Vec::new(),
         };

@@ -8,6 +8,7 @@ use crate::topology_graph::{Log, Plan, Subtopology, Topic};
 use keld_client::{Client, ClientError, ClusterMetadata, partition_for_key};
 use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long the check of an input's partitioner waits for records.
@@ -15,11 +16,11 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The partition counts of one subtopology.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PartitionCounts {
+pub(crate) struct PartitionCounts {
     /// The largest partition count of its inputs.
-    pub(super) tasks: i32,
+    pub(crate) tasks: i32,
     /// The partition count of its repartition topics, and of the inputs that reach a store or a join.
-    pub(super) keys: i32,
+    pub(crate) keys: i32,
 }
 
 /// The application's topics as they are in the cluster.
@@ -27,7 +28,8 @@ pub(super) struct ExistingTopics<'a> {
     pub(super) application: &'a str,
     /// The topic from which each store is restored.
     pub(super) logs: &'a [TopicName],
-    pub(super) metadata: &'a ClusterMetadata,
+    /// The partition count of each topic that exists.
+    pub(super) counts: &'a BTreeMap<TopicName, i32>,
 }
 
 /// The partition count of a topic, if it exists.
@@ -43,13 +45,13 @@ impl ExistingTopics<'_> {
     fn inputs<'p>(&self, part: &'p Subtopology, is_external: bool) -> Vec<(&'p Topic, i32)> {
         let topics =
             part.topics.iter().filter(|it| matches!(it, Topic::External(_)) == is_external);
-        topics.filter_map(|it| Some((it, partitions(self.metadata, &self.name(it))?))).collect()
+        topics.filter_map(|it| Some((it, *self.counts.get(&self.name(it))?))).collect()
     }
 
     fn changelogs(&self, plan: &Plan, part: &Subtopology) -> Vec<(&TopicName, i32)> {
         let logged = part.stores.iter().filter(|store| plan.stores[store.0].log == Log::Changelog);
         let names = logged.map(|store| &self.logs[store.0]);
-        names.filter_map(|name| Some((name, partitions(self.metadata, name)?))).collect()
+        names.filter_map(|name| Some((name, *self.counts.get(name)?))).collect()
     }
 }
 
@@ -87,6 +89,16 @@ pub(super) fn choose(
         counts[index] = Some(PartitionCounts { tasks, keys: tasks });
     }
     Ok(counts.into_iter().flatten().collect())
+}
+
+/// The partition counts of a new application whose input topics have `counts`.
+pub(crate) fn for_inputs(
+    plan: &Plan,
+    counts: &BTreeMap<TopicName, i32>,
+) -> Result<Vec<PartitionCounts>, String> {
+    // No input can have this name.
+    let logs = vec![TopicName::new("<changelog>"); plan.stores.len()];
+    choose(plan, &plan.parts(), &ExistingTopics { application: "<test>", logs: &logs, counts })
 }
 
 /// The counts of a subtopology, unless none of its topics exists yet.

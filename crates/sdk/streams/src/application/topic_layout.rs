@@ -120,7 +120,11 @@ impl Layout {
         }
 
         let parts = plan.parts();
-        let existing = ExistingTopics { application, logs: &logs, metadata: &known };
+        let names = known.topics.keys();
+        let existing: BTreeMap<TopicName, i32> = names
+            .filter_map(|name| Some((name.clone(), partition_counts::partitions(&known, name)?)))
+            .collect();
+        let existing = ExistingTopics { application, logs: &logs, counts: &existing };
         let counts = partition_counts::choose(&plan, &parts, &existing);
         let counts = counts.map_err(ApplicationError::Topics)?;
         partition_counts::check_state(&client, &plan, (&parts, &counts), &existing).await?;

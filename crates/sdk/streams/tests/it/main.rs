@@ -10,6 +10,7 @@ mod data_loss;
 mod error_handlers;
 mod event_time;
 mod fixture;
+mod generated_topologies;
 mod kafka_streams_parity;
 mod listeners;
 mod output_routing;
