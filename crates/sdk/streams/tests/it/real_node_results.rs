@@ -1,5 +1,4 @@
-//! Results that depend on restarts, fetch order, partitions or record sizes, which the test driver
-//! does not have.
+//! Results that depend on restarts, fetch order, partitions or record sizes, on a real node.
 
 use crate::fixture::{StringNode, await_read, keyed, topic};
 use crate::support::RECORD_TIMEOUT;
