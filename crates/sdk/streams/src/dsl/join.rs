@@ -201,7 +201,9 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         let other = 1 - side;
         let at = state.raw(key)?;
         let bytes = state.raw(value)?;
-        let (_, now) = state.store_mut(self.stores[LEFT]).see(timestamp);
+        // After a restore, each store knows only the timestamps of its own side.
+        let [left, right] = self.stores.map(|store| state.store_mut(store).see(timestamp).1);
+        let now = left.max(right);
         if timestamp == now {
             self.emit_unmatched(state, now)?;
         }

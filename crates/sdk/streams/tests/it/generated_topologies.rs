@@ -216,3 +216,18 @@ fn a_watermark_waits_for_every_partition_also_after_a_restart() {
     driver.advance(Duration::from_secs(2));
     assert_eq!(driver.topic("out").read(), [("all".to_owned(), 7_i64, 1)]);
 }
+
+#[test]
+fn a_join_remembers_the_stream_time_of_its_right_side_across_a_restart() {
+    let topology = Topology::new();
+    let right = topology.stream::<String, i64>("right");
+    let left = topology.stream::<String, i64>("left");
+    left.left_join("join", &right, JOIN, |_, left, _| *left).to("out");
+    let mut driver = TestDriver::new(topology).expect("a valid topology");
+    driver.topic("right").send("bob".to_owned(), 1_i64, 100);
+    driver.restart();
+
+    // Its window has closed, so the record does not wait for a match.
+    driver.topic("left").send("ann".to_owned(), 2_i64, 10);
+    assert_eq!(driver.topic("out").read(), [("ann".to_owned(), 2_i64, 10)]);
+}
