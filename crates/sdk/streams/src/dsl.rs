@@ -34,6 +34,7 @@ use crate::store::StoreOptions;
 use crate::task_state::{Failure, SinkId, StoreId};
 use crate::topology_graph::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::window::millis;
+use keld_record::Header;
 use std::cell::{RefCell, RefMut};
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,11 +122,13 @@ impl Topology {
         extract: impl Fn(&K, &V) -> Option<i64> + Send + Sync + 'static,
     ) {
         let extract = move |key: Option<&[u8]>,
-                            value: Option<&[u8]>|
+                            value: Option<&[u8]>,
+                            headers: &[Header]|
               -> Result<Option<i64>, Failure> {
-            let key = K::of_field(key).map_err(|bad| bad.within("cannot deserialize the key"))?;
-            let value =
-                V::of_field(value).map_err(|bad| bad.within("cannot deserialize the value"))?;
+            let key = schema_headers::read_key::<K>(key, headers);
+            let key = key.map_err(|bad| bad.within("cannot deserialize the key"))?;
+            let value = schema_headers::read_value::<V>(value, headers);
+            let value = value.map_err(|bad| bad.within("cannot deserialize the value"))?;
             match catch_panic(|| extract(&key, &value))? {
                 Some(time) if time < 0 => {
                     Err(Failure::Record(format!("the extracted timestamp {time} is negative")))

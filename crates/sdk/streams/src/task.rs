@@ -123,7 +123,8 @@ impl Task {
                 "the record timestamp {EXTRACTION_FAILED} is negative"
             ));
         };
-        let failure = extract(source.key.as_deref(), source.value.as_deref()).err();
+        let failure =
+            extract(source.key.as_deref(), source.value.as_deref(), &source.headers).err();
         failure.unwrap_or_else(|| BadData::transient("a timestamp extractor failed once").into())
     }
 

@@ -254,7 +254,7 @@ impl TestDriver {
                 self.globals.lock(GlobalId(place)).restore(key, entry);
             }
         }
-        let fields = (source.key.as_deref(), source.value.as_deref());
+        let fields = (source.key.as_deref(), source.value.as_deref(), &source.headers[..]);
         let time = self.plan.event_time(source.topic.as_str(), fields, source.timestamp);
         source.timestamp = time.unwrap_or(EXTRACTION_FAILED);
 

@@ -8,6 +8,7 @@ use crate::record_forwarding::OperatorResult;
 use crate::serdes::{BadData, Data, encode};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use crate::task_state::{Failure, GlobalId, SinkId, State, StoreId};
+use keld_record::Header;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -62,9 +63,9 @@ pub(crate) struct Node {
 /// forwards it to the downstream operators.
 pub(crate) type Read = dyn Fn(&mut State) -> OperatorResult + Send + Sync;
 
-/// A function that finds the event time in a serialized key and value, if they have one.
+/// A function that finds the event time in a record's key, value and headers.
 pub(crate) type ExtractTimestamp =
-    dyn Fn(Option<&[u8]>, Option<&[u8]>) -> Result<Option<i64>, Failure> + Send + Sync;
+    dyn Fn(Option<&[u8]>, Option<&[u8]>, &[Header]) -> Result<Option<i64>, Failure> + Send + Sync;
 
 /// The timestamp of a queued record whose timestamp extractor has failed. It moves no clock.
 pub(crate) const EXTRACTION_FAILED: i64 = i64::MIN;
@@ -350,11 +351,11 @@ impl Plan {
     pub(crate) fn event_time(
         &self,
         topic: &str,
-        (key, value): (Option<&[u8]>, Option<&[u8]>),
+        (key, value, headers): (Option<&[u8]>, Option<&[u8]>, &[Header]),
         timestamp: i64,
     ) -> Result<i64, Failure> {
         let Some(extract) = self.extractors.get(topic) else { return Ok(timestamp) };
-        Ok(extract(key, value)?.unwrap_or(timestamp))
+        Ok(extract(key, value, headers)?.unwrap_or(timestamp))
     }
 
     /// The indexes of the source nodes that read `topic`.

@@ -248,7 +248,7 @@ impl Restorer {
         let mut timestamp = record.timestamp;
         // A record that was dead-lettered never entered the table.
         if layout.is_table(store) {
-            let fields = (record.key.as_deref(), record.value.as_deref());
+            let fields = (record.key.as_deref(), record.value.as_deref(), &record.headers[..]);
             match layout.plan.event_time(record.partition.topic.as_str(), fields, timestamp) {
                 Ok(time) if self.task.timestamp_error(time, wall_ms).is_none() => timestamp = time,
                 Ok(_) | Err(Failure::Record(_)) => return Ok(()),

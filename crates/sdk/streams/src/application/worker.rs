@@ -428,7 +428,8 @@ impl Worker {
             while let Some(mut record) = next {
                 match &mut input {
                     Some(input) => {
-                        let fields = (record.key.as_deref(), record.value.as_deref());
+                        let fields =
+                            (record.key.as_deref(), record.value.as_deref(), &record.headers[..]);
                         let time =
                             plan.event_time(partition.topic.as_str(), fields, record.timestamp);
                         record.timestamp = time.unwrap_or(EXTRACTION_FAILED);
