@@ -5,10 +5,12 @@
 
 use crate::error_handler::ErrorHandler;
 use crate::record_forwarding::OperatorResult;
-use crate::serdes::{BadData, Data, encode};
+use crate::serdes::{BadData, Data, encode, schema_headers};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use crate::task_state::{Failure, GlobalId, SinkId, State, StoreId};
+use bytes::Bytes;
 use keld_record::Header;
+use keld_schemas::{KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -88,6 +90,11 @@ pub(crate) enum Log {
     Source,
 }
 
+/// The serialized key and value of a table row. The value is `None` for a deletion.
+type StoredRow = (Bytes, Option<Bytes>);
+
+type Reserialize = fn(&[u8], Option<&[u8]>, &[Header]) -> Result<StoredRow, BadData>;
+
 /// Functions that serialize and deserialize a state store's keys and values, for code that does not
 /// know the store's Rust types.
 #[derive(Clone, Copy, Debug)]
@@ -100,6 +107,8 @@ pub(crate) struct Types {
     pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
     /// The function that converts a state store key from JSON to its serialized bytes.
     pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
+    /// Deserializes a key and a value with their schema headers, and serializes them without.
+    reserialize: Reserialize,
     /// Names the serialized formats of the key and the value.
     pub(crate) formats: fn() -> String,
 }
@@ -114,7 +123,31 @@ impl Types {
             key: |bytes| K::read(bytes)?.to_json(),
             value: |bytes| V::read(bytes)?.to_json(),
             of_key: |json| encode(&K::of_json(json)?),
+            reserialize: |key, value, headers| {
+                let key = encode(&schema_headers::read_key::<K>(Some(key), headers)?)?;
+                let value = schema_headers::read_value::<Option<V>>(value, headers)?;
+                Ok((key.into(), value.as_ref().map(encode).transpose()?.map(Bytes::from)))
+            },
             formats: <(K, V)>::format_name,
+        }
+    }
+
+    /// Converts a record of a table's topic to the form in which the table stores it. Returns
+    /// `None` if it cannot be deserialized, and an error only for a temporary failure.
+    pub(crate) fn stored_row(
+        &self,
+        key: &Bytes,
+        value: Option<&Bytes>,
+        headers: &[Header],
+    ) -> Result<Option<StoredRow>, BadData> {
+        let names = [KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER];
+        if names.iter().all(|name| Header::last_value(headers, name).is_none()) {
+            let fits = value.map_or(Ok(true), |value| (self.fit)(key, value))?;
+            return Ok(fits.then(|| (key.clone(), value.cloned())));
+        }
+        match (self.reserialize)(key, value.map(|value| &value[..]), headers) {
+            Err(bad) if bad.is_transient() => Err(bad),
+            row => Ok(row.ok()),
         }
     }
 

@@ -69,14 +69,15 @@ fn take(
 ) -> Result<(), BadData> {
     let Some(id) = tables.get(&record.partition.topic) else { return Ok(()) };
     let Some(key) = &record.key else { return Ok(()) };
-    let value = record.value.as_ref();
-    if let Some(value) = value
-        && !(process.layout.plan.globals[id.0].types.fit)(key, value)?
-    {
+    let types = &process.layout.plan.globals[id.0].types;
+    let Some((key, value)) = types.stored_row(key, record.value.as_ref(), &record.headers)? else {
         let (partition, offset) = (&record.partition, record.offset);
         tracing::warn!(%partition, %offset, "cannot deserialize a record of a global table");
         return Ok(());
-    }
-    process.globals.lock(*id).restore(key, value.map(|value| (record.timestamp, &value[..])));
+    };
+    process
+        .globals
+        .lock(*id)
+        .restore(&key, value.as_deref().map(|value| (record.timestamp, value)));
     Ok(())
 }

@@ -245,29 +245,29 @@ impl Restorer {
         // Only source topics have records without a key, and tables ignore those.
         let Some(key) = &record.key else { return Ok(()) };
         let layout = &self.process.layout;
-        let mut timestamp = record.timestamp;
+        if !layout.is_table(store) {
+            let entry = record.value.as_deref().map(|value| (record.timestamp, value));
+            self.task.state_mut().store_mut(store).restore(key, entry);
+            return Ok(());
+        }
+
         // A record that was dead-lettered never entered the table.
-        if layout.is_table(store) {
-            let fields = (record.key.as_deref(), record.value.as_deref(), &record.headers[..]);
-            match layout.plan.event_time(record.partition.topic.as_str(), fields, timestamp) {
-                Ok(time) if self.task.timestamp_error(time, wall_ms).is_none() => timestamp = time,
-                Ok(_) | Err(Failure::Record(_)) => return Ok(()),
-                Err(Failure::State(error)) => {
-                    return Err(ApplicationError::Stuck(error.to_string()));
-                }
-            }
-        }
-        let value = record.value.as_ref();
-        if layout.is_table(store)
-            && let Some(value) = value
+        let fields = (record.key.as_deref(), record.value.as_deref(), &record.headers[..]);
+        let time =
+            layout.plan.event_time(record.partition.topic.as_str(), fields, record.timestamp);
+        let timestamp = match time {
+            Ok(time) if self.task.timestamp_error(time, wall_ms).is_none() => time,
+            Ok(_) | Err(Failure::Record(_)) => return Ok(()),
+            Err(Failure::State(error)) => return Err(ApplicationError::Stuck(error.to_string())),
+        };
+        let types = &layout.plan.stores[store.0].types;
+        let row = types.stored_row(key, record.value.as_ref(), &record.headers);
+        if let Some((key, value)) =
+            row.map_err(|error| ApplicationError::Stuck(error.to_string()))?
         {
-            let fits = (layout.plan.stores[store.0].types.fit)(key, value);
-            if !fits.map_err(|error| ApplicationError::Stuck(error.to_string()))? {
-                return Ok(());
-            }
+            let entry = value.as_deref().map(|value| (timestamp, value));
+            self.task.state_mut().store_mut(store).restore(&key, entry);
         }
-        let entry = value.map(|value| (timestamp, &value[..]));
-        self.task.state_mut().store_mut(store).restore(key, entry);
         Ok(())
     }
 

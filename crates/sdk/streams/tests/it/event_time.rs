@@ -1,7 +1,10 @@
 //! Timestamp extractors.
 
 use crate::fixture::{StringNode, await_read, keyed, topic};
-use keld_streams::{TestDriver, Topology, Windows};
+use crate::support::RECORD_TIMEOUT;
+use keld_client::ProducerRecord;
+use keld_streams::{BadData, Data, Header, TestDriver, Topology, Windows};
+use keld_testkit::eventually_within;
 use std::time::Duration;
 
 /// Each value is its own event time.
@@ -42,4 +45,47 @@ fn a_record_without_an_event_time_keeps_its_timestamp() {
     misspelt.extract_timestamps("tims", |_: &String, _: &String| None);
     let error = TestDriver::new(misspelt).expect_err("a refusal").to_string();
     assert!(error.contains("topic tims has a timestamp extractor"), "{error}");
+}
+
+/// A time that is in a record's schema header, and in the bytes only after serialization.
+#[derive(Clone, PartialEq, Debug)]
+struct HeaderTime(i64);
+
+impl Data for HeaderTime {
+    fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
+        self.0.write(bytes)
+    }
+
+    fn read(bytes: &[u8]) -> Result<Self, BadData> {
+        i64::read(bytes).map(Self)
+    }
+
+    fn read_with_schema_header(_: &[u8], header: &[u8]) -> Result<Self, BadData> {
+        Self::read(header)
+    }
+}
+
+#[test]
+fn tables_with_schema_headers_and_an_extractor_are_restored() {
+    let node = StringNode::start(vec![topic("rows", 1), topic("global", 1)]);
+    let headers = vec![Header::new("__value_schema_id", 7_i64.to_be_bytes().to_vec())];
+    let row = |topic| ProducerRecord { headers: headers.clone(), ..keyed(topic, "key", "") };
+    node.produce(["rows", "global"].map(row));
+
+    for unread in [1, 0] {
+        let topology = Topology::new();
+        topology.table::<String, HeaderTime>("rows");
+        topology.global_table::<String, HeaderTime>("global");
+        topology.extract_timestamps("rows", |_: &String, row: &HeaderTime| Some(row.0));
+        let application = node.application("headers", topology).expect("it starts");
+        await_read(&application, unread);
+
+        for table in ["rows", "global"] {
+            let found = eventually_within("the table is readable", RECORD_TIMEOUT, || {
+                application.get(table, &"key".to_owned())
+            });
+            assert_eq!(found, Some(HeaderTime(7)), "{table}");
+        }
+        application.stop().expect("it stops");
+    }
 }
