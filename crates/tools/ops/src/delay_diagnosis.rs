@@ -27,6 +27,7 @@ pub use self::cause::Cause;
 use self::live_sampling::{Samples, topic_partition};
 use self::metric_history::Histories;
 pub use self::metric_history::MetricHistory;
+use crate::cluster::is_any_denied;
 use crate::command_error::Failure;
 use crate::groups::{self, LagOptions};
 use crate::slow_requests::{self, SlowRequestReport};
@@ -259,6 +260,14 @@ async fn of_client(
 ) -> Result<(Vec<Cause>, String), Failure> {
     let groups = groups_of(admin, name).await?;
     if samples.clients.is_empty() && groups.is_empty() && history.is_empty() {
+        if let Ok(topic) = name.parse::<TopicName>()
+            && is_any_denied(admin, &[topic]).await?
+        {
+            return Err(Failure::failed(format!(
+                "not authorized to describe a topic named {name}, and no client or user of that name sent a request in {watch} s"
+            ))
+            .with_hint("grant the user `describe` on the topic; --watch 10 samples for longer"));
+        }
         return Err(Failure::failed(format!(
             "there is no topic or group {name}, and no client or user of that name sent a request in {watch} s"
         ))

@@ -218,7 +218,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outc
             let queues = groups::dead_letter_queues(&connect.admin(env)?).await?;
             if queues.is_empty() && shown.form() == OutputFormat::Table {
                 terminal.line(
-                    "no share group has a dead-letter queue; see docs/applications/queues.md",
+                    "no share group has a dead-letter queue, as far as this user may see; \
+                     see docs/applications/queues.md",
                 );
             } else {
                 let columns = ["group", "topic", "letters", "waiting"];

@@ -5,6 +5,7 @@ use keld_env::Env;
 use keld_types::{Offset, PartitionIndex, TopicPartition, TransactionalId};
 
 use super::{Connect, OutputArgs, Topics};
+use keld_ops::cluster::may_miss_topics;
 use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::shared_arguments::topic_name;
 use keld_ops::transactions;
@@ -124,10 +125,15 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Transaction) -
         }
         Transaction::FindHanging { topics, older_than, connect, shown } => {
             let admin = connect.admin(env)?;
-            let hanging = transactions::find_hanging(&admin, &topics.any()?, older_than).await?;
+            let topics = topics.any()?;
+            let hanging = transactions::find_hanging(&admin, &topics, older_than).await?;
             let columns =
                 ["topic", "partition", "start_offset", "producer_id", "epoch", "silent_minutes"];
             print_list(terminal, shown.form(), &columns, &hanging);
+            if topics.is_empty() && may_miss_topics(&admin).await? {
+                terminal
+                    .error("note: the search is partial: this user may not describe all topics");
+            }
         }
     }
     Ok(())

@@ -49,7 +49,7 @@ impl HiddenTopics {
 
         let is_listed = |id: &BrokerId| matches!(snapshot.directories.get(id), Some(Ok(_)));
         let may_be_more = !brokers.clone().all(is_listed)
-            && (!names.is_empty() || is_any_denied(admin, &[TopicName::new(PROBE)]).await?);
+            && (!names.is_empty() || may_miss_topics(admin).await?);
         Ok(Self { names, may_be_more })
     }
 
@@ -97,7 +97,16 @@ fn stored_topics(snapshot: &ClusterSnapshot, broker: BrokerId) -> Option<BTreeSe
     Some(directories.iter().flat_map(replicas).map(|(partition, _)| partition.topic).collect())
 }
 
-async fn is_any_denied(admin: &Admin, topics: &[TopicName]) -> Result<bool, ClientError> {
+/// Whether a list of all topics may omit some, because the user has no wildcard ACL.
+pub async fn may_miss_topics(admin: &Admin) -> Result<bool, ClientError> {
+    is_any_denied(admin, &[TopicName::new(PROBE)]).await
+}
+
+/// Whether the user may not describe one of `topics`, whether it exists or not.
+pub(crate) async fn is_any_denied(
+    admin: &Admin,
+    topics: &[TopicName],
+) -> Result<bool, ClientError> {
     let described = admin.describe_topics(topics).await?;
     let mut errors = described.values().filter_map(|topic| topic.as_ref().err());
     Ok(errors.any(|error| error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))

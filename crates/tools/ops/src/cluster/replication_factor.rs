@@ -25,7 +25,13 @@ pub async fn plan(
     let factor = factor.get();
     let (snapshot, mut plan) = ReassignmentPlan::empty(admin, throttle).await?;
     if !snapshot.topics.contains_key(topic) {
-        return Err(Failure::unknown_topic(topic));
+        // The snapshot also omits a topic that the user may not describe.
+        return Err(
+            match admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic) {
+                Some(Err(error)) => Failure::of_topic(topic, &error),
+                _ => Failure::unknown_topic(topic),
+            },
+        );
     }
     let refusal = |cause: String, hint: &str| {
         Failure::failed(format!("topic {topic} cannot get replication factor {factor}: {cause}"))

@@ -455,6 +455,15 @@ pub(crate) fn is_progress_group(group: &str) -> bool {
 async fn dead_letter_topic(admin: &Admin, group: &str) -> Result<TopicName, Failure> {
     let resource = ConfigResource::new(ConfigResourceType::Group, group);
     let found = admin.describe_config(std::slice::from_ref(&resource), TOPIC_OPTION).await?;
+    if found.is_empty() {
+        // `describe_config` drops a resource's error, such as a denial.
+        let described =
+            admin.describe_configs(std::slice::from_ref(&resource), false, false).await?;
+        if let Some(Err(error)) = described.get(&resource) {
+            return Err(Failure::failed(format!("group {group}: {}", kafka_message(error))));
+        }
+    }
+
     let name = found.get(&resource).and_then(|entry| entry.value.as_deref());
     name.filter(|name| !name.is_empty()).map(TopicName::new).ok_or_else(|| {
         let resource = shell_quote(&format!("group:{group}"));

@@ -55,7 +55,9 @@ pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, 
 
 /// Returns the note that is shown when no group consumes `topic`.
 pub fn none_found(topic: &TopicName) -> String {
-    format!("no group consumes topic {topic} or has committed offsets for it")
+    format!(
+        "no group consumes topic {topic} or has committed offsets for it, as far as this user may see"
+    )
 }
 
 /// Returns a note for each topic of a redrive, with the groups that receive its records again.
