@@ -19,6 +19,7 @@ use datafusion::optimizer::analyzer::resolve_grouping_function::ResolveGroupingF
 use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 
 pub(crate) mod array_literals;
+pub(crate) mod calls;
 mod conditions;
 mod integers;
 mod intervals;

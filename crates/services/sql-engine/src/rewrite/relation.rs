@@ -2,7 +2,7 @@
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Interval, TableFactor};
 
-use crate::semantics::syntax::expressions;
+use crate::semantics::calls::expressions;
 use crate::statement::Name;
 use crate::windows::{HOP_STARTS, OVERLAP_MAX, TUMBLE_START, interval_ms};
 use crate::{ErrorKind, Result, SqlError};

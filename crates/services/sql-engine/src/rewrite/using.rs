@@ -13,7 +13,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::{WildcardSource, normalized};
-use crate::semantics::syntax::call;
+use crate::semantics::calls::call;
 use crate::{ErrorKind, Result};
 
 /// The columns that the joins of one `FROM` clause have merged.

@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
 use serde_json::Value;
 
 use super::array_literals;
-use super::syntax::{call, expressions};
+use super::calls::{call, expressions};
 use crate::ErrorKind;
 
 /// The functions that return a row per item, without `json_` or `jsonb_`. Their implementations

@@ -6,11 +6,11 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     ArrayElemTypeDef, BinaryOperator, CharacterLength, DataType, ExactNumberInfo, Expr, Function,
-    FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, LimitClause,
-    ObjectName, Query, Statement, TableAlias, TableAliasColumnDef, TableFactor, Value,
-    VisitMut as _, VisitorMut, visit_expressions,
+    FunctionArguments, Ident, LimitClause, ObjectName, Query, Statement, TableAlias,
+    TableAliasColumnDef, TableFactor, Value, VisitMut as _, VisitorMut, visit_expressions,
 };
 
+use super::calls::{call, expressions};
 use super::{Semantics, json};
 
 /// PostgreSQL's names of functions, with DataFusion's.
@@ -34,36 +34,8 @@ pub(crate) fn rewrite(statement: &mut Statement, semantics: Semantics) {
     let ControlFlow::Continue(()) = statement.visit(&mut Rewriter { columns, semantics });
 }
 
-/// A call of the function `name`.
-pub(crate) fn call(name: &str, arguments: impl IntoIterator<Item = Expr>) -> Expr {
-    let args = arguments.into_iter().map(|it| FunctionArg::Unnamed(FunctionArgExpr::Expr(it)));
-    Expr::Function(Function {
-        name: ObjectName::from(vec![Ident::new(name)]),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList {
-            duplicate_treatment: None,
-            args: args.collect(),
-            clauses: Vec::new(),
-        }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
-}
-
 fn number(value: u64) -> Expr {
     Expr::value(Value::Number(value.to_string(), false))
-}
-
-/// The arguments of a call, with `None` for a named argument or `*`.
-pub(crate) fn expressions(arguments: &[FunctionArg]) -> Vec<Option<&Expr>> {
-    let expressions = arguments.iter().map(|argument| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
-        _ => None,
-    });
-    expressions.collect()
 }
 
 fn is_named(name: &ObjectName, wanted: &str) -> bool {
