@@ -11,7 +11,7 @@ use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 use super::script::{Source, parse_generated};
 use crate::name::SCHEMA;
 use crate::postgres_catalog::LISTS_MATERIALIZED_VIEWS;
-use crate::semantics::syntax::call;
+use crate::semantics::calls::call;
 use crate::{ErrorKind, Result};
 
 /// Functions that only the catalog's context has.
