@@ -16,14 +16,11 @@ use datafusion_pg_catalog::pg_catalog::context::EmptyContextProvider;
 use futures_util::{StreamExt as _, stream};
 
 use crate::name::DATABASE;
-use crate::statement::Name;
+use crate::statement::{LISTS_MATERIALIZED_VIEWS, Name};
 use crate::table::{TableSpec, Tables};
 use crate::{ErrorKind, Result, SERVER_VERSION, Settings, StatementContext, catalog};
 
 mod information_schema;
-
-/// The condition of psql's `\dm`.
-pub(crate) const LISTS_MATERIALIZED_VIEWS: &str = "c.relkind IN ('m','')";
 
 /// The number of topics that are sampled at a time to list their columns.
 const SAMPLES_IN_FLIGHT: usize = 8;

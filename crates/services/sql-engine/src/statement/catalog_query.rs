@@ -10,7 +10,6 @@ use datafusion_pg_catalog::sql::PostgresCompatibilityParser;
 
 use super::script::{Source, parse_generated};
 use crate::name::SCHEMA;
-use crate::postgres_catalog::LISTS_MATERIALIZED_VIEWS;
 use crate::semantics::calls::call;
 use crate::{ErrorKind, Result};
 
@@ -30,6 +29,9 @@ const UNKNOWN_FUNCTIONS: &[&str] = &[
     "pg_size_pretty",
     "shobj_description",
 ];
+
+/// The condition of psql's `\dm`.
+pub(crate) const LISTS_MATERIALIZED_VIEWS: &str = "c.relkind IN ('m','')";
 
 static PARSER: LazyLock<PostgresCompatibilityParser> =
     LazyLock::new(PostgresCompatibilityParser::new);
