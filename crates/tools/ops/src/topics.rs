@@ -5,7 +5,6 @@ pub mod consumer_groups;
 pub mod copy;
 pub mod delete_records;
 pub mod deleted;
-pub mod remote_waits;
 pub mod rename;
 pub mod repartition;
 mod system_topics;

@@ -27,9 +27,9 @@ use tokio::sync::{mpsc, oneshot};
 use crate::backup_format::{Contents, SavedTopic, Writer};
 use crate::command_error::{Failure, Outcome};
 use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::remote_waits::{Positions, RemoteWaits};
 use crate::shutdown_signal::Stop;
 use crate::text_formatting::grouped_plural;
-use crate::topics::remote_waits::{Positions, RemoteWaits};
 
 /// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;

@@ -205,7 +205,7 @@ pub async fn purge(
 pub async fn bucket_caveat(admin: &Admin) -> Option<String> {
     let metadata = admin.client().refresh_topics(std::iter::empty(), false).await.ok()?;
     let brokers: Vec<BrokerId> = metadata.brokers.keys().copied().collect();
-    let statuses = super::tiering::query(admin, &brokers).await;
+    let statuses = crate::tiering_status::query(admin, &brokers).await;
     let mut stores = statuses.into_values().filter_map(|status| status.ok()??.store);
     let location = stores.find(|store| store.location.contains("://"))?.location;
     Some(format!(

@@ -2,16 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
-use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
-use keld_diagnostics::{
-    DiagnosticsQuery, DiagnosticsResponse, PartitionTiering, StoreStatus, TieringFault,
-    TieringStatus,
-};
+use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_diagnostics::{PartitionTiering, StoreStatus, TieringFault, TieringStatus};
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde::Serialize;
 
 use crate::text_formatting::human_bytes;
+use crate::tiering_status::query;
 
 /// A tiered partition, as its leader reports it. A value that is unknown is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -69,21 +66,6 @@ pub fn store_activity(stores: &[&StoreStatus]) -> String {
 
 fn hit_percent(hits: u64, misses: u64) -> Option<u64> {
     hits.saturating_mul(100).checked_div(hits.saturating_add(misses))
-}
-
-/// Asks each of `brokers` for its status. Apache Kafka and earlier versions of Keld give `None`.
-pub(crate) async fn query(
-    admin: &Admin,
-    brokers: &[BrokerId],
-) -> BTreeMap<BrokerId, Result<Option<TieringStatus>, ClientError>> {
-    let query = DiagnosticsQuery::Tiering;
-    let name = query.to_string();
-    let parse = |lines: Vec<String>| match DiagnosticsResponse::parse(&query, &lines) {
-        Some(DiagnosticsResponse::Tiering(status)) => Some(status),
-        _ => None,
-    };
-    let responses = join_all(brokers.iter().map(|id| admin.describe_lines(*id, &name))).await;
-    brokers.iter().copied().zip(responses.into_iter().map(|lines| lines.map(parse))).collect()
 }
 
 /// Describes those of the partitions in `leaders` that are tiered. A topic whose configuration the

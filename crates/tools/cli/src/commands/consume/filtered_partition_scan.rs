@@ -6,8 +6,8 @@ use keld_types::IsolationLevel;
 
 use super::Reading;
 use keld_ops::command_error::Outcome;
+use keld_ops::remote_waits::CHECK_INTERVAL;
 use keld_ops::search::{ScannedFetch, scan_range};
-use keld_ops::topics::remote_waits::CHECK_INTERVAL;
 
 /// Maximum number of partitions scanned concurrently.
 const PARTITIONS_MAX: usize = 4;

@@ -1,7 +1,7 @@
 //! Warns when the command waits for records that the broker cannot read from the object store.
 
 use futures_util::FutureExt as _;
-use keld_ops::topics::remote_waits::Positions;
+use keld_ops::remote_waits::Positions;
 
 use super::Reading;
 

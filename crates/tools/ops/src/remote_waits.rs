@@ -11,7 +11,7 @@ use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{ErrorCode, IsolationLevel, TopicPartition};
 
-use super::tiering::query;
+use crate::tiering_status::query;
 
 /// The time between two checks, and the longest that one may keep the reader waiting.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(2);
