@@ -162,6 +162,9 @@ impl Listener for ReservingListener {
 
     async fn accept(&mut self) -> (Connection, Peer) {
         loop {
+            // An evicted connection keeps its descriptor until its task runs. Without this, a burst
+            // of connections would use up the descriptors.
+            tokio::task::yield_now().await;
             match poll_fn(|context| self.listener.poll_accept(context)).await {
                 Ok((stream, peer)) => {
                     if let Some(accepted) = self.admit(stream, Peer::new(peer.ip())) {
