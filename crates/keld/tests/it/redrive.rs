@@ -116,6 +116,16 @@ fn dead_letters_of_pipes_connect_and_spring_return_to_their_partitions_once() {
         "original()original()connect()spring(trace=7)"
     );
     assert!(!ok(&dev, "topic list", "").contains("deleted"));
+
+    // This letter is older than the record at its offset, as after the topic was recreated.
+    ok(&dev, &format!("{} -J", connector("orders")), r#"{"value":"stale","timestamp":1000}"#);
+    assert_eq!(ok(&dev, redrive, ""), "no new dead-letter records in failed\n");
+
+    ok(&dev, &format!("{} -H __connect.errors.task.id=0", connector("later")), "waiting\n");
+    let error = record_search::refused(&dev, redrive);
+    assert!(error.contains("partition 1 of topic later, which does not exist"), "{error}");
+    ok(&dev, "topic create later -p 2", "");
+    assert_eq!(ok(&dev, redrive, ""), "republished 1 record to later\n");
 }
 
 #[test]
@@ -148,4 +158,15 @@ fn a_pipe_gets_its_rejected_record_again_as_it_was_before_the_transforms() {
     wait_for(&"would republish 1 record to orders\n".to_owned(), preview);
     ok(&dev, "topic redrive totals-errors --execute", "");
     assert_eq!(values(&dev, "orders"), [record, record]);
+
+    // The pipe rejects it again. A recreated topic has an unrelated record at that offset.
+    wait_for(&2, || values(&dev, "totals-errors").len());
+    ok(&dev, "pipe pause totals", "");
+    ok(&dev, "topic delete orders", "");
+    ok(&dev, "topic create orders -p 1 --if-not-exists", "");
+    let unrelated = r#"{"value":"{\"count\":1,\"price\":1}","timestamp":1000}"#;
+    ok(&dev, "produce orders -J", &[unrelated; 2].join("\n"));
+    let output = record_search::run(&dev, &["topic", "redrive", "totals-errors", "--execute"], b"");
+    assert!(text(&output.stderr).contains("1 record that the source topics no longer have"));
+    assert_eq!(values(&dev, "orders").len(), 2);
 }

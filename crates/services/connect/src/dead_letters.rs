@@ -33,6 +33,7 @@ impl DeadLetter {
     pub(crate) fn rejected(record: ProducerRecord, reason: String) -> Self {
         let item = Item {
             topic: record.topic.to_string(),
+            timestamp_ms: record.timestamp.unwrap_or(-1),
             key: record.key,
             value: record.value.map_or(Payload::Nothing, Payload::Bytes),
             headers: record.headers.into_iter().map(|it| (it.key, it.value)).collect(),
@@ -54,6 +55,7 @@ impl DeadLetter {
             ("topic", Some(item.topic).filter(|topic| !topic.is_empty())),
             ("partition", is_consumed.then(|| item.partition.to_string())),
             ("offset", is_consumed.then(|| item.offset.to_string())),
+            ("timestamp", is_consumed.then(|| item.timestamp_ms.to_string())),
             ("connector.name", Some(pipe.name.clone())),
             ("class.name", Some(pipe.kind().name.to_owned())),
             ("stage", Some(stage)),

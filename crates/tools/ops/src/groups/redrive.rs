@@ -353,6 +353,9 @@ impl<'a> Redrive<'a> {
         let TopicPartition { topic, partition } = &origin.partition;
         let is_share_copy = origin.is_copy && self.share_group.is_some();
         if !is_share_copy && !self.exists(&origin.partition).await? {
+            if origin.is_copy {
+                return Err(missing_target(&origin.partition, letter.offset));
+            }
             return Ok(None);
         }
 
@@ -374,9 +377,14 @@ impl<'a> Redrive<'a> {
             self.sources.assign([origin.partition.clone()])?;
             self.sources.seek(&origin.partition, origin.offset)?;
             let found = self.sources.poll(READ_TIMEOUT).await?.into_iter().next();
-            let Some(found) = found.filter(|found| found.offset == origin.offset) else {
-                return Ok(None);
-            };
+            // A share group's letters lack the original's timestamp, and its producer's clock may
+            // be ahead, so the offset alone decides.
+            let is_share = self.share_group.is_some();
+            let found = found.filter(|found| {
+                found.offset == origin.offset
+                    && (is_share || origin.fits(found.timestamp, letter.timestamp))
+            });
+            let Some(found) = found else { return Ok(None) };
             (found.key, found.value, found.headers)
         };
         headers.retain(|header| !origin.is_failure_header(header));
@@ -435,6 +443,16 @@ impl<'a> Redrive<'a> {
         }
         Ok((letters, until))
     }
+}
+
+/// The error for a dead-letter record that has the original's content, but nowhere to go.
+fn missing_target(partition: &TopicPartition, letter: Offset) -> Failure {
+    let TopicPartition { topic, partition: index } = partition;
+    Failure::failed(format!(
+        "the dead-letter record at offset {letter} came from partition {index} of topic {topic}, \
+         which does not exist"
+    ))
+    .with_hint("the record stays pending: create or grow that topic, then run the command again")
 }
 
 /// The end offsets of the dead-letter topic when the command started.

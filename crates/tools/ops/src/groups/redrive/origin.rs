@@ -25,6 +25,9 @@ const FAILURE_PREFIXES: [&str; 6] = [
     "retry_topic-",
 ];
 
+/// How far a producer's clock may be ahead of the one that stamped a dead-letter record.
+const CLOCK_SKEW_MS_MAX: i64 = 250;
+
 /// The record that a dead-letter record stands for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Origin {
@@ -32,6 +35,8 @@ pub(super) struct Origin {
     pub(super) offset: Offset,
     /// Whether the dead-letter record has the original's key, value and headers.
     pub(super) is_copy: bool,
+    /// The original's timestamp in epoch milliseconds, which only pipes record.
+    timestamp: Option<i64>,
     /// The prefixes of the headers to leave out of the republished record.
     failure_prefixes: &'static [&'static str],
 }
@@ -48,6 +53,7 @@ impl Origin {
             partition: TopicPartition::new(TopicName::new(text("topic")?), index),
             offset: Offset::new(text("offset")?.parse().ok()?),
             is_copy: letter.key.is_some() || letter.value.is_some(),
+            timestamp: None,
             failure_prefixes: &[SHARE_PREFIX],
         })
     }
@@ -70,6 +76,7 @@ impl Origin {
             partition: TopicPartition::new(TopicName::new(text("topic")?), index),
             offset: Offset::new(text("offset")?.parse().ok()?),
             is_copy: text("task.id").is_some(),
+            timestamp: text("timestamp").and_then(|digits| digits.parse().ok()),
             failure_prefixes: &FAILURE_PREFIXES,
         })
     }
@@ -83,8 +90,18 @@ impl Origin {
             partition: TopicPartition::new(topic, PartitionIndex::new(index)),
             offset: Offset::new(i64::from_be_bytes(bytes("offset")?.try_into().ok()?)),
             is_copy: true,
+            timestamp: None,
             failure_prefixes: &FAILURE_PREFIXES,
         })
+    }
+
+    /// Whether a record with the timestamp `found_ms` can be the original of a dead-letter record
+    /// from `letter_ms`. A recreated topic has other records at the same offsets.
+    pub(super) fn fits(&self, found_ms: i64, letter_ms: i64) -> bool {
+        match self.timestamp {
+            Some(original_ms) => found_ms == original_ms,
+            None => found_ms <= letter_ms.saturating_add(CLOCK_SKEW_MS_MAX),
+        }
     }
 
     /// Whether `header` describes the failure instead of the record.
