@@ -44,6 +44,15 @@ impl DateColumn {
         let mismatch =
             |error| refused(format!("`{text:.40}` does not match {}: {error}", self.format));
         let converted = self.iso_8601(text).map_err(mismatch)?;
+
+        // `%Y` also takes a year of two digits, and means it literally.
+        let year = strtime::parse(&self.format, text).ok().and_then(|parsed| parsed.year());
+        let early_year = year.filter(|year| (0..1000).contains(year));
+        if let Some(year) = early_year.filter(|year| !text.contains(&format!("{year:04}"))) {
+            return Err(refused(format!(
+                "`{text:.40}` would be in the year {year}; use %y for years of two digits"
+            )));
+        }
         *cell = converted.into();
         Ok(())
     }
@@ -130,6 +139,9 @@ mod tests {
             ("at=%F %R %z", "2026-01-02 03:04 +0100", r#""2026-01-02T02:04:00Z""#),
             ("at=%d.%m.%Y", "", r#""at":"""#),
             ("at=%d.%m.%Y", "30.02.2026", "`30.02.2026` does not match"),
+            ("at=%d.%m.%Y", "01.02.26", "in the year 26; use %y"),
+            ("at=%d.%m.%y", "01.02.26", r#""2026-02-01""#),
+            ("at=%F", "0001-01-01", r#""0001-01-01""#),
             ("day=%F", "", "no such column"),
         ] {
             let found = converted(option, cell);
