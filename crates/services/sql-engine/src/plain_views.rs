@@ -14,16 +14,17 @@ use crate::table::Tables;
 use crate::types::{Column, ColumnType};
 use crate::{ErrorKind, Result, Semantics, Session, StatementContext, catalog};
 
-/// The most levels of views on views. It also ends a cycle that `CREATE OR REPLACE` has made.
+/// The most levels of views on views. It also ends a cycle that concurrent statements have made.
 const DEPTH_MAX: usize = 8;
 
-/// Replaces each plain view in `statement` with its query.
+/// Replaces each plain view in `statement` with its query. Fails if it reaches the view `replaced`.
 pub(crate) async fn expand(
     context: &StatementContext,
     statement: &mut ast::Statement,
+    replaced: Option<&str>,
 ) -> Result<()> {
     for _ in 0..=DEPTH_MAX {
-        let views = named_views(context, &References::of(statement)?).await?;
+        let views = named_views(context, &References::of(statement)?, replaced).await?;
         if views.is_empty() || !inline_views(statement, &views)? {
             return Ok(());
         }
@@ -37,6 +38,7 @@ pub(crate) async fn expand(
 async fn named_views(
     context: &StatementContext,
     references: &References,
+    replaced: Option<&str>,
 ) -> Result<BTreeMap<String, Box<ast::Statement>>> {
     let mut views = BTreeMap::new();
     for table in references.tables().into_iter().filter(|table| !table.is_latest) {
@@ -52,6 +54,17 @@ async fn named_views(
             if table.name.find(tables.keys().map(String::as_str)) != Some(name) {
                 continue;
             }
+        }
+
+        if replaced == Some(name) {
+            return Err(ErrorKind::Invalid
+                .error(format!("view {name} would read itself"))
+                .with_hint("give the new view another name"));
+        }
+        if matches!(context.describe(name).await, Ok(Some(_))) {
+            context.progress().notice(format!(
+                "view {name} hides the topic with the same name; drop the view to read the topic"
+            ));
         }
         views.insert(table.key(), Query::parse_view(text, Semantics::default())?.syntax);
     }
@@ -79,6 +92,10 @@ impl Session {
         if context.describe(name).await?.is_some() {
             return Err(exists("topic"));
         }
+
+        crate::expansion::check_syntax(&create.query.syntax)?;
+        let mut syntax = create.query.syntax.clone();
+        expand(context, &mut syntax, Some(name.as_str())).await?;
 
         let plan = self.plan(context, &create.query, &Tables::new()).await?.plan;
         if !matches!(*create.query.syntax, ast::Statement::Query(_))

@@ -123,7 +123,7 @@ impl Session {
         } else {
             // The state of a stream or a materialized view could not follow a replaced definition.
             if !query.is_view {
-                plain_views::expand(context, &mut syntax).await?;
+                plain_views::expand(context, &mut syntax, None).await?;
             }
             let planner = match query.semantics {
                 Semantics::V1 => self.engine.context()?,
