@@ -2,7 +2,7 @@
 
 import unittest
 
-from support import create, error, objects, output, rows
+from support import create, error, objects, output, rows, warnings
 
 
 class Statements(unittest.TestCase):
@@ -24,10 +24,45 @@ class Statements(unittest.TestCase):
             ("create stream s as select * from per_city", "is a plain view"),
             ("select * from latest(per_city)", "is a plain view"),
             ("with trips as (select 1) select * from per_city", "hides trips"),
-            ("create or replace view Far as select * from per_city; select * from far", "name each other"),
+            ("create or replace view Far as select * from per_city", "would read itself"),
+            ("create or replace view Far as select * from far", "would read itself"),
             ("drop view far; drop view per_city; select * from per_city", "does not exist"),
         ]:
             self.assertIn(cause, error(statement), statement)
+
+    def test_a_plain_view_warns_of_the_topic_that_it_hides(self):
+        output("create view hiding as select 1 as n")
+        self.assertNotIn("hides", warnings("select * from hiding"))
+        create("hiding")
+        self.assertIn("view hiding hides the topic", warnings("select * from hiding"))
+        output("drop view hiding")
+
+    def test_the_result_of_an_arrow_is_compared_as_jsonb(self):
+        create("scalars", [{"s": "123", "n": None, "t": 5, "o": {"a": [1, 2], "b": 2**62}}])
+        cases = [
+            ("""_value->'s' = '"123"'::jsonb""", True),
+            ("_value->'s' = '123'::jsonb", False),
+            ("_value->'n' = 'null'::jsonb", True),
+            ("_value->'missing' = 'null'::jsonb", None),
+            ("_value->'t' < '10'::jsonb", True),
+            ("_value->'t' > _value->'s'", True),
+            ("_value->'t' between '-7'::jsonb and '5.5'::jsonb", True),
+            ("_value->'t' in ('1'::jsonb, '5.0'::jsonb)", True),
+            ("_value#>'{o,a}' = '[1,2.0]'::jsonb", True),
+            (f"_value->'o'->'b' < '{2**62 + 1}'::jsonb", True),
+            ("_value#>>'{o,a,1}'", "2"),
+            # The manual lists these differences from PostgreSQL.
+            ("_value->'s' = '123'", True),
+            ("(_value->'n') is null", True),
+            ("'[1,2]'::jsonb->>'0'", "1"),
+        ]
+        columns = ", ".join(f"{expression} as c{index}" for index, (expression, _) in enumerate(cases))
+        [row] = rows(f"select {columns} from scalars")
+        self.assertEqual([(expression, value) for (expression, _), value in zip(cases, row, strict=True)], cases)
+
+        inner = "(select _value->'s' s, _value->'o'->'a' a, jsonb_extract_path(_value, 's') p from scalars)"
+        self.assertIn("need the result of -> directly", error(f"select jsonb_typeof(s) from {inner}"))
+        self.assertEqual(rows(f"select jsonb_typeof(p), jsonb_array_length(a) from {inner}"), [("string", 2)])
 
     def test_jsonb_operators_and_functions(self):
         create("documents", [{"id": 1, "none": None, "o": {"a": [1, "x", {"b": 2.0}]}}])

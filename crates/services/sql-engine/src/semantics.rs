@@ -24,6 +24,7 @@ mod conditions;
 mod integers;
 mod intervals;
 mod json;
+mod json_order;
 pub(crate) mod lateral;
 mod set_operations;
 mod similar_to;
@@ -61,6 +62,7 @@ const CORRECTIONS: &[Correction] = &[
     time_formats::correct,
     similar_to::correct,
     conditions::correct,
+    json::correct,
 ];
 
 #[derive(Debug)]

@@ -6,15 +6,17 @@ use datafusion::arrow::array::{
     ArrayRef, AsArray as _, BooleanArray, Int64Array, ListBuilder, StringArray, StringBuilder,
 };
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
 use datafusion::error::Result;
-use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf};
+use datafusion::logical_expr::{self as logical, ColumnarValue, ScalarUDF, Volatility, create_udf};
 use datafusion::sql::sqlparser::ast::{
     self, Array, BinaryOperator, Expr, Function, FunctionArguments, TableFactor,
 };
+use datafusion_functions_json::functions::json_union_to_text;
 use serde_json::Value;
 
-use super::array_literals;
 use super::calls::{call, expressions};
+use super::{array_literals, json_order, type_of};
 use crate::ErrorKind;
 
 /// The functions that return a row per item, without `json_` or `jsonb_`. Their implementations
@@ -30,6 +32,10 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
         function("jsonb_typeof", 1, DataType::Utf8, |values| {
             let names = values[0].iter().map(|it| it.as_ref().map(type_name));
             Ok(Arc::new(names.collect::<StringArray>()))
+        }),
+        function("jsonb_sort_key", 1, DataType::Utf8, |values| {
+            let keys = values[0].iter().map(|it| it.as_ref().map(json_order::sort_key));
+            Ok(Arc::new(keys.collect::<StringArray>()))
         }),
         function("jsonb_array_length", 1, DataType::Int64, |values| {
             let length = |value: &Value| items(value).map(|it| it.len() as i64);
@@ -60,6 +66,7 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
 /// Rewrites an expression whose operands have not been rewritten yet.
 pub(super) fn rewrite(expr: &mut Expr) {
     use BinaryOperator::{ArrowAt, AtArrow, HashArrow, HashLongArrow};
+    rewrite_comparison(expr);
     match expr {
         Expr::BinaryOp { op: HashArrow | HashLongArrow, right, .. } => expand_array(right),
         Expr::BinaryOp { left, op: op @ (AtArrow | ArrowAt), right }
@@ -76,6 +83,82 @@ pub(super) fn rewrite(expr: &mut Expr) {
         }
         _ => {}
     }
+}
+
+/// Compares the result of `->` as `jsonb` if all other operands are JSON too.
+fn rewrite_comparison(expr: &mut Expr) {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let operands: Vec<&mut Expr> = match expr {
+        Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }
+        | Expr::IsDistinctFrom(left, right)
+        | Expr::IsNotDistinctFrom(left, right) => vec![&mut **left, &mut **right],
+        Expr::Between { expr: tested, low, high, .. } => {
+            vec![&mut **tested, &mut **low, &mut **high]
+        }
+        Expr::InList { expr: tested, list, .. } => {
+            std::iter::once(&mut **tested).chain(list.iter_mut()).collect()
+        }
+        _ => return,
+    };
+
+    if operands.iter().any(|it| is_extraction(it))
+        && operands.iter().all(|it| is_extraction(it) || is_json_cast(it))
+    {
+        for operand in operands {
+            let text = json_text(operand);
+            *operand = call("jsonb_sort_key", [text]);
+        }
+    }
+}
+
+/// Whether `expr` is the result of `->` or `#>`.
+fn is_extraction(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_extraction(inner),
+        Expr::Cast { expr: inner, .. } => is_json_cast(expr) && is_extraction(inner),
+        Expr::BinaryOp { op, .. } => {
+            matches!(op, BinaryOperator::Arrow | BinaryOperator::HashArrow)
+        }
+        _ => false,
+    }
+}
+
+fn is_json_cast(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_json_cast(inner),
+        Expr::Cast { data_type, .. } => {
+            matches!(data_type, ast::DataType::JSON | ast::DataType::JSONB)
+        }
+        _ => false,
+    }
+}
+
+/// Handles an argument that holds an earlier result of `->`. Coercion would drop a string's quotes.
+pub(super) fn correct(expr: &logical::Expr, schema: &DFSchema) -> Result<Option<logical::Expr>> {
+    let logical::Expr::ScalarFunction(original) = expr else { return Ok(None) };
+    let is_union = |it: &logical::Expr| matches!(type_of(it, schema), DataType::Union(..));
+    let name = original.func.name();
+    if !name.starts_with("jsonb_") || !original.args.iter().any(is_union) {
+        return Ok(None);
+    }
+
+    if matches!(name, "jsonb_typeof" | "jsonb_contains") {
+        let error = ErrorKind::Unsupported
+            .error(
+                "jsonb_typeof, @> and <@ need the result of -> directly: in a column or another \
+                 expression, JSON's null and a missing field are the same",
+            )
+            .with_hint("replace -> with jsonb_extract_path(json, 'name'), or use ->> with a cast");
+        return Err(error.into());
+    }
+
+    let mut corrected = original.clone();
+    for argument in &mut corrected.args {
+        if is_union(&*argument) {
+            *argument = json_union_to_text(argument.clone());
+        }
+    }
+    Ok(Some(logical::Expr::ScalarFunction(corrected)))
 }
 
 /// Turns a set-returning function in `FROM` into `unnest` of a list.
@@ -171,6 +254,11 @@ fn is_json(expr: &Expr) -> bool {
 
 /// `expr` as JSON text. The result of `->` is an Arrow union, in which JSON's null is SQL's.
 fn json_text(expr: &Expr) -> Expr {
+    // A parameter takes its type from the cast.
+    if matches!(expr, Expr::Cast { expr: inner, .. } if matches!(**inner, Expr::Value(_))) {
+        return expr.clone();
+    }
+
     let mut expr = expr.clone();
     rewrite(&mut expr);
     match expr {

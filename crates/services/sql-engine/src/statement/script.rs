@@ -51,6 +51,7 @@ pub(crate) fn parse_generated(text: &str) -> Result<Box<Query>> {
 fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
     let tokens = Tokenizer::new(&GenericDialect {}, text).tokenize_with_location();
     let mut tokens = tokens.map_err(ParserError::from)?;
+    separate_path_operators(&mut tokens);
     for TokenWithSpan { token, .. } in &mut tokens {
         if let Token::Word(word) = token
             && word.keyword == Keyword::USER
@@ -62,6 +63,31 @@ fn tokenize(text: &str) -> Result<Vec<TokenWithSpan>> {
         }
     }
     Ok(tokens)
+}
+
+/// Finds the operator in `a#>'{b}'` and `a#>>'{b}'`. The tokenizer reads `a#` as a name.
+fn separate_path_operators(tokens: &mut [TokenWithSpan]) {
+    for index in 1..tokens.len() {
+        let operator = match tokens[index].token {
+            Token::Gt => Token::HashArrow,
+            Token::ShiftRight => Token::HashLongArrow,
+            _ => continue,
+        };
+        let Token::Word(word) = &tokens[index - 1].token else { continue };
+        let Some(name) = word.value.strip_suffix('#') else { continue };
+
+        let next = tokens[index + 1..].iter().find(|it| !matches!(it.token, Token::Whitespace(_)));
+        let is_path = match next.map(|it| &it.token) {
+            Some(Token::SingleQuotedString(text)) => text.starts_with('{'),
+            Some(Token::Word(first)) => first.keyword == Keyword::ARRAY,
+            _ => false,
+        };
+        if is_path && word.quote_style.is_none() {
+            let operand = Token::make_word(name, None);
+            tokens[index - 1].token = operand;
+            tokens[index].token = operator;
+        }
+    }
 }
 
 pub(super) fn split(script: &str, semantics: Semantics) -> Result<Vec<Source<'_>>> {
