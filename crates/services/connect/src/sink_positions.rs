@@ -51,6 +51,12 @@ impl SinkPositions {
         self.committed.extend(offsets);
     }
 
+    /// Discards the offsets of partitions whose topic was recreated.
+    pub(crate) fn forget(&mut self, partitions: &[TopicPartition]) {
+        self.received.retain(|partition, _| !partitions.contains(partition));
+        self.revoke(partitions);
+    }
+
     pub(crate) fn revoke(&mut self, partitions: &[TopicPartition]) {
         self.committed.retain(|partition, _| !partitions.contains(partition));
     }

@@ -26,6 +26,7 @@ use crate::output_topics::{RECORD_BYTES_MAX, Topics};
 use crate::pipe_context::{
     GroupWait, LEAVE_TIMEOUT, PipeContext, consume, consumed_item, group_id,
 };
+use crate::recreated_topics::InputTopicIds;
 use crate::schema_decoding::{Decoding, decode};
 use crate::sink_positions::{Offsets, SinkPositions};
 use crate::status::Wait;
@@ -105,12 +106,18 @@ impl SinkRunner<'_> {
         let mut group_wait = GroupWait::new(&self.job.report);
         let clock = Arc::clone(&self.job.place.env.clock);
         let mut skip_at = clock.monotonic();
+        let mut topic_ids = InputTopicIds::new(&self.job.place.client);
         loop {
             self.resume_deferred();
-            let records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
+            let mut records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
+            let recreated = topic_ids.rewind_recreated(&mut self.consumer, &mut records).await;
+            let recreated = recreated.map_err(|error| error.to_string())?;
             self.positions.record_poll(&records);
             group_wait.update(&self.consumer);
             self.take_partitions().await?;
+            if !recreated.is_empty() {
+                self.start_over(&recreated).await?;
+            }
             for batch in batches(records) {
                 if !self.carry(batch).await? {
                     // After a rebalance, the remaining records are redelivered to their new owners.
@@ -127,6 +134,28 @@ impl SinkRunner<'_> {
                 }
             }
         }
+    }
+
+    /// Makes the sink begin `partitions` anew, because their topic was recreated.
+    async fn start_over(&mut self, partitions: &[TopicPartition]) -> Result<(), String> {
+        // An offset of the old topic may have been committed since, and the flush below can fail.
+        self.positions.forget(partitions);
+        for partition in partitions {
+            self.commit(partition.clone(), Offset::ZERO, String::new()).await;
+        }
+
+        let _wait = self.wait_for_sink();
+        let mut safe = self.sink.settle(true).await?;
+        safe.retain(|(partition, _)| !partitions.contains(partition));
+        if !safe.is_empty() {
+            self.commit_settled(safe).await;
+        }
+
+        self.sink.leave(partitions);
+        for partition in partitions {
+            self.sink.begin(partition, "").await?;
+        }
+        Ok(())
     }
 
     /// Starts timing a call to the sink, so that the pipe's status reports a stall if the call

@@ -22,6 +22,7 @@ mod postgres_table_copy;
 mod postgres_table_generator;
 mod postgres_to_iceberg;
 mod postgres_types;
+mod recreated_topics;
 mod schema_encoding;
 mod sinks;
 mod stalls;
