@@ -33,7 +33,7 @@ const OWN_OPTIONS: [&str; 6] =
 /// The group and transactional ID whose coordinators must answer before the fixture is ready.
 const PROBE_ID: &str = "keld-fixture";
 
-/// What the user asked a fixture for.
+/// The settings of a throwaway cluster.
 #[derive(Debug)]
 pub(crate) struct Fixture {
     pub(crate) nodes: u16,

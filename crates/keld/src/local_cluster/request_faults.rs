@@ -32,7 +32,7 @@ enum ActionName {
     DropResponse,
 }
 
-/// What happens to a request that matches a rule.
+/// The fault that a rule injects into a matching request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
     /// The node does not get the request, and every partition in it fails with this code.

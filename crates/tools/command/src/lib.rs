@@ -1,4 +1,4 @@
-//! What every command needs: errors, client settings, input files and stop signals.
+//! Errors, client settings, input files and stop signals that all commands share.
 //!
 //! `keld-sql` uses this crate without the operations and connectors of `keld-ops`.
 

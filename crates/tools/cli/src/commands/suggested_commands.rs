@@ -78,7 +78,7 @@ fn check(cli: &mut Command, text: &str, nearby: &str) -> Option<Result<(), Strin
         });
     }
 
-    // A placeholder at the end may stand for options, or for nothing.
+    // A trailing placeholder can expand to options or be empty.
     let optional = words.iter().rev().take_while(|word| word.starts_with('{')).count();
     let mut problem = String::new();
     for dropped in (0..=optional).rev() {

@@ -17,7 +17,7 @@ const ANONYMOUS: &str = "anonymous";
 /// The seconds after which a command is killed, which no outcome accepts.
 const COMMAND_TIMEOUT: &str = "60";
 
-/// What a command or a request returned.
+/// The status and output of a command or an HTTP request.
 struct Observed {
     /// The exit status or the HTTP status.
     status: i32,
