@@ -74,6 +74,8 @@ pub fn extended_tier() -> Result<()> {
     promtool()?;
     seaweedfs()?;
     helm()?;
+    mysql()?;
+    mariadb()?;
 
     default_tier()?;
     aiven_plugin()?;
@@ -99,8 +101,8 @@ pub fn system_packages_notice() -> String {
     };
     format!(
         "The extended tests install on this system: {system}\n\
-         They install in {}: Kerberos and promtool from Debian, SeaweedFS and Helm from \
-         conda-forge, and the Maven, PyPI, npm and Go packages that tests/ pins",
+         They install in {}: Kerberos, MariaDB and promtool from Debian, SeaweedFS, MySQL and \
+         Helm from conda-forge, and the Maven, PyPI, npm and Go packages that tests/ pins",
         dependencies().display()
     )
 }
@@ -472,15 +474,25 @@ pub fn kcat() -> Result<PathBuf> {
 /// extracted, because installing the packages would start servers.
 pub fn kerberos() -> Result<PathBuf> {
     const PACKAGES: [&str; 4] = ["krb5-kdc", "krb5-admin-server", "krb5-user", "libgssapi-krb5-2"];
-    require_extended_tier("Kerberos")?;
-    installed("kerberos", &[], |target| {
+    extracted_debian("kerberos", &PACKAGES)
+}
+
+/// The root of Debian's MariaDB server and client, extracted like [`kerberos`].
+pub fn mariadb() -> Result<PathBuf> {
+    extracted_debian("mariadb", &["mariadb-server-core", "mariadb-client-core"])
+}
+
+/// Extracts Debian's `packages` and the dependencies that the system lacks. Returns their root.
+fn extracted_debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    require_extended_tier(name)?;
+    installed(name, &[], |target| {
         update_debian()?;
         let mut plan = Command::new("apt-get");
-        plan.args(["install", "--simulate", "--no-install-recommends"]).args(PACKAGES);
+        plan.args(["install", "--simulate", "--no-install-recommends"]).args(packages);
         let plan = String::from_utf8(plan.output()?.stdout)?;
         let missing = plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
         let mut download = Command::new("apt-get");
-        run(download.current_dir(target).args(["download", "-qq"]).args(PACKAGES).args(missing))?;
+        run(download.current_dir(target).args(["download", "-qq"]).args(packages).args(missing))?;
         for package in fs::read_dir(target)?.collect::<Result<Vec<_>, _>>()? {
             run(Command::new("dpkg-deb").arg("-x").arg(package.path()).arg(target))?;
             fs::remove_file(package.path())?;
@@ -560,25 +572,38 @@ pub fn seaweedfs() -> Result<Option<PathBuf>> {
     from_path_or_conda("weed", "seaweedfs")
 }
 
-/// Returns the path of the program `name` from `PATH`. If it is not there, installs the conda
-/// packages listed in `tests/<package>.txt`. Returns `None` if `micromamba` is missing too.
-fn from_path_or_conda(name: &str, package: &str) -> Result<Option<PathBuf>> {
+/// The root of MySQL's server and client from conda-forge, or `None` if `micromamba` is missing.
+pub fn mysql() -> Result<Option<PathBuf>> {
+    conda("mysql")
+}
+
+/// Installs the conda-forge packages that `tests/<name>.txt` pins, one `PACKAGE=VERSION` per line.
+/// Returns the directory that holds their `bin`, or `None` if `micromamba` is missing.
+pub fn conda(name: &str) -> Result<Option<PathBuf>> {
     require_extended_tier(name)?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let program = |name: &str| {
-        std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file())
-    };
-    if let Some(found) = program(name) {
-        return Ok(Some(found));
-    }
-    let Some(micromamba) = program("micromamba") else { return Ok(None) };
-    let wanted = tests_directory().join(format!("{package}.txt"));
-    let folder = installed(package, &[&wanted], |target| {
+    let Some(micromamba) = on_path("micromamba") else { return Ok(None) };
+
+    let wanted = tests_directory().join(format!("{name}.txt"));
+    let root = installed(name, &[&wanted], |target| {
         let mut command = Command::new(micromamba);
         command.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
         run(command.arg(target).arg("--file").arg(&wanted))
     })?;
-    Ok(Some(folder.join("bin").join(name)))
+    Ok(Some(root))
+}
+
+/// Returns the path of the program `name` from `PATH`, or else from [`conda`]'s `package`.
+fn from_path_or_conda(name: &str, package: &str) -> Result<Option<PathBuf>> {
+    require_extended_tier(name)?;
+    match on_path(name) {
+        Some(found) => Ok(Some(found)),
+        None => Ok(conda(package)?.map(|root| root.join("bin").join(name))),
+    }
+}
+
+fn on_path(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
 /// Runs `apt-get update` once per process.
