@@ -113,6 +113,5 @@ pub(crate) fn stop(words: &[String]) -> anyhow::Result<ExitCode> {
 /// Whether the process with the ID `process` is still a Keld node, judging by its command line. The
 /// check is needed because process IDs are reused.
 fn is_node(process: &str) -> bool {
-    let line = fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
-    line.split(|byte| *byte == 0).nth(1) == Some(b"start")
+    keld_env::os::platform::first_argument(process).is_some_and(|word| word == "start")
 }

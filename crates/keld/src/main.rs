@@ -105,8 +105,8 @@ fn main() -> ExitCode {
     jaas_file::export_krb5_conf();
     // A huge page is zeroed entirely on first touch, which accounted for half of the startup time
     // and of an idle node's memory. The allocator requests none (`no_thp`), but some systems enable
-    // them for all processes. On a system without them the call fails harmlessly.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    // them for all processes.
+    keld_env::os::platform::disable_huge_pages();
     let words: Vec<OsString> = std::env::args_os().collect();
     match run(words) {
         Ok(code) => code,

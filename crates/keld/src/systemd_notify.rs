@@ -3,9 +3,10 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+use keld_env::os::platform::abstract_socket;
 
 /// A service state that the node reports to systemd.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +32,7 @@ pub(crate) fn report(state: State) {
 
 fn send(socket: &OsStr, line: &str) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => abstract_socket(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(line.as_bytes(), &address).map(drop)
@@ -46,7 +47,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("notify");
         let name = format!("keld-notify-{}", std::process::id());
-        let unnamed = SocketAddr::from_abstract_name(&name).expect("a name");
+        let unnamed = abstract_socket(name.as_bytes()).expect("a name");
         for (socket, given) in [
             (UnixDatagram::bind(&path), path.into_os_string()),
             (UnixDatagram::bind_addr(&unnamed), format!("@{name}").into()),

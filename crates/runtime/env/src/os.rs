@@ -4,6 +4,7 @@ mod clock;
 mod disk;
 mod gradual_delete;
 mod network;
+pub mod platform;
 mod port_allocator;
 mod random;
 mod spawn;
@@ -13,19 +14,19 @@ mod volume;
 pub use clock::OsClock;
 pub use disk::{OsDisk, PageCacheEvictor};
 pub use network::OsNetwork;
+pub use platform::run_when_idle;
 pub use port_allocator::{free_port, free_ports};
 pub use random::OsRandom;
-pub use spawn::{OsRuntime, OsSpawn, OsWakeup, run_when_idle};
+pub use spawn::{OsRuntime, OsSpawn, OsWakeup};
 
 use crate::Env;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::Arc;
 
 impl OsRuntime {
     /// Returns an [`Env`] for the real machine that spawns tasks on this runtime. Also raises the
     /// process's open file limit to the hard limit.
     pub fn env(&self) -> Env {
-        raise_open_files();
+        platform::raise_open_files();
         Env {
             clock: Arc::new(OsClock::new()),
             random: Arc::new(OsRandom),
@@ -34,11 +35,4 @@ impl OsRuntime {
             spawn: self.spawn(),
         }
     }
-}
-
-/// Raises the number of files that may be open from the soft limit to the hard one, as a JVM does.
-fn raise_open_files() {
-    let limits = getrlimit(Resource::Nofile);
-    // If this fails, the limit stays and cached files are closed earlier.
-    let _unchanged = setrlimit(Resource::Nofile, Rlimit { current: limits.maximum, ..limits });
 }

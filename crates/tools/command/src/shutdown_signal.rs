@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use keld_env::os::platform::is_hangup_ignored;
 use keld_env::{Clock, Env, Monotonic};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -66,16 +67,6 @@ async fn insisted(clock: &dyn Clock, mut signal: impl FnMut(&mut Context<'_>) ->
     // Drain the signals received during the grace period.
     while poll_fn(&mut signal).now_or_never().is_some() {}
     poll_fn(signal).await;
-}
-
-/// Whether this process ignores SIGHUP, according to the signal mask in `/proc`. If the mask cannot
-/// be read, returns `true`, so that the handling of SIGHUP is left unchanged.
-fn is_hangup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // Signal 1 is the lowest bit.
-    mask.is_none_or(|mask| mask & 1 != 0)
 }
 
 /// The receiving side of a request to stop a command.

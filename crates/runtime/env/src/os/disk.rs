@@ -4,18 +4,18 @@
 //! Java's `FileChannel.lock`, so Apache Kafka and Keld exclude each other. Such locks do not
 //! conflict within one process, so the process also keeps a table of its own locks.
 
-use super::gradual_delete;
 use super::sync_latch::SyncLatch;
 use super::volume::OsVolume;
+use super::{gradual_delete, platform};
 use crate::disk::{
     DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
 };
-use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::fs::{FlockOperation, OFlags};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
@@ -84,7 +84,7 @@ impl Disk for OsDisk {
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
             OpenMode::Synchronous => {
-                options.write(true).custom_flags(libc::O_DSYNC | libc::O_DIRECT)
+                options.write(true).custom_flags(libc::O_DSYNC | platform::direct_io_flag())
             }
         };
         let opened = match options.open(path) {
@@ -208,9 +208,10 @@ impl OsFile {
     /// disk with sectors above 4 KiB rejects direct writes of 4 KiB. `O_DSYNC` stays in effect.
     #[cold]
     fn stop_direct_io(&self) -> bool {
+        let direct = OFlags::from_bits_retain(platform::direct_io_flag().cast_unsigned());
         rustix::fs::fcntl_getfl(&self.0).is_ok_and(|flags| {
-            flags.contains(OFlags::DIRECT)
-                && rustix::fs::fcntl_setfl(&self.0, flags.difference(OFlags::DIRECT)).is_ok()
+            flags.intersects(direct)
+                && rustix::fs::fcntl_setfl(&self.0, flags.difference(direct)).is_ok()
         })
     }
 }
@@ -232,9 +233,8 @@ impl File for OsFile {
     fn read_at_now(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            let mut slices = [IoSliceMut::new(&mut buffer[filled..])];
             let at = position + filled as u64;
-            match rustix::io::preadv2(&self.0, &mut slices, at, ReadWriteFlags::NOWAIT) {
+            match platform::read_cached(&self.0, &mut buffer[filled..], at) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(Errno::INTR) => {}
@@ -277,7 +277,7 @@ impl File for OsFile {
     }
 
     fn reserve(&self, position: u64, length: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, position, length) {
+        match platform::preallocate(&self.0, position, length) {
             Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -289,7 +289,7 @@ impl File for OsFile {
 
     fn evict(&self, position: u64) {
         let start = position - position % FOLIO_BYTES_MAX;
-        rustix::fs::fadvise(&self.0, start, None, rustix::fs::Advice::DontNeed).ok();
+        platform::evict(&self.0, start, None);
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {
@@ -313,9 +313,7 @@ impl PageCacheEvictor {
     pub fn passed(&mut self, file: &fs::File, position: u64) {
         if position >= self.advised + Self::STEP_BYTES {
             self.advised = position;
-            let length = std::num::NonZeroU64::new(position);
-            // This is only advice, and it fails on a pipe, for example.
-            rustix::fs::fadvise(file, 0, length, rustix::fs::Advice::DontNeed).ok();
+            platform::evict(file, 0, std::num::NonZeroU64::new(position));
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Every connection has `TCP_NODELAY` and keep-alive on, as Kafka's acceptor sets them.
 
+use super::platform;
 use crate::disk::File;
 use crate::network::{Address, Datagrams, Listener, Network, Stream, Tuning};
 use crate::spawn::BoxFuture;
@@ -172,8 +173,7 @@ fn tune(stream: impl AsFd + Copy, tuning: &Tuning) -> io::Result<()> {
         rustix::net::sockopt::set_socket_send_buffer_size(stream, bytes)?;
     }
     if let Some(name) = &tuning.congestion_control {
-        rustix::net::sockopt::set_tcp_congestion(stream, name).map_err(|error| {
-            let error = io::Error::from(error);
+        platform::set_congestion_control(stream.as_fd(), name).map_err(|error| {
             io::Error::new(error.kind(), format!("congestion control {name:?}: {error}"))
         })?;
     }
@@ -247,6 +247,7 @@ impl Stream for OsStream {
     fn await_bytes(&mut self, bytes: usize) {
         let bytes = if bytes < LOW_WATERMARK_MIN { 1 } else { bytes.min(LOW_WATERMARK_MAX) as u32 };
         if bytes != self.awaited
+            && !platform::is_portable()
             && let Registered::Active(stream) = &self.socket
             && await_bytes(stream, bytes).is_ok()
         {
@@ -270,7 +271,7 @@ impl Stream for OsStream {
         length: usize,
     ) -> Poll<io::Result<usize>> {
         let stream = self.active()?;
-        let Some(descriptor) = file.descriptor() else {
+        let Some(descriptor) = file.descriptor().filter(|_| !platform::is_portable()) else {
             let mut buffer = vec![0; length.min(COPY_BYTES)];
             let read = file.read_at(&mut buffer, position)?;
             if read == 0 && length > 0 {
@@ -280,9 +281,8 @@ impl Stream for OsStream {
         };
         loop {
             ready!(stream.poll_write_ready(context))?;
-            let mut offset = position;
             let sent = stream.try_io(Interest::WRITABLE, || {
-                Ok(rustix::fs::sendfile(&*stream, descriptor, Some(&mut offset), length)?)
+                platform::send_file(stream.as_fd(), descriptor, position, length)
             });
             match sent {
                 // The file was truncated below the requested range.

@@ -3,6 +3,7 @@
 //! A task stays on one worker, so its data never moves between threads. A pool starts a thread when
 //! work is queued and none is idle, up to a limit.
 
+use super::platform::run_when_idle;
 use crate::spawn::{BoxFuture, Spawn, Wakeup};
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -187,18 +188,6 @@ impl Spawn for OsSpawn {
     fn bell(&self) -> Arc<dyn Wakeup> {
         Arc::new(OsWakeup::default())
     }
-}
-
-/// Irreversibly switches the calling thread to `SCHED_IDLE`, so that it runs only when the CPU is
-/// otherwise idle.
-///
-/// A failure is ignored. The highest `nice` value is not enough: such a thread is not preempted
-/// immediately, which left producer p99 latency nearly twice as high.
-#[expect(unsafe_code, reason = "no library in the tree sets a thread's policy")]
-pub fn run_when_idle() {
-    // SAFETY: the parameters are integers, for which zero is valid, and outlive the call, which only reads
-    // them; 0 is the calling thread.
-    unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &std::mem::zeroed()) };
 }
 
 /// A [`Wakeup`] that blocks a thread of the operating system.

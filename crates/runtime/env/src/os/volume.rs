@@ -3,6 +3,7 @@
 //! Operators move partitions to another disk and leave a symbolic link or a mount point behind, so
 //! a log directory can span several file systems. They are found when the volume is opened.
 
+use super::platform;
 use super::sync_latch::SyncLatch;
 use crate::disk::Volume;
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ pub(super) struct OsVolume {
 impl OsVolume {
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
         let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        if kernel_version(&release) < Some(SYNCFS_REPORTS_FAILURES) {
+        if platform::is_portable() || kernel_version(&release) < Some(SYNCFS_REPORTS_FAILURES) {
             return Err(io::ErrorKind::Unsupported.into());
         }
 
@@ -68,8 +69,7 @@ impl OsVolume {
 
 impl Volume for OsVolume {
     fn sync(&self) -> io::Result<()> {
-        let sync = |dir: &fs::File| rustix::fs::syncfs(dir).map_err(io::Error::from);
-        self.latch.run(|| self.by_device.values().try_for_each(sync))
+        self.latch.run(|| self.by_device.values().try_for_each(platform::sync_file_system))
     }
 }
 

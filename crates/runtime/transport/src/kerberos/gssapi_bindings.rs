@@ -426,7 +426,7 @@ fn not_installed(error: &libloading::Error) -> GssError {
     let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
     GssError::new(format!(
         "GSSAPI needs the MIT Kerberos library ({cause}): install libgssapi-krb5-2 on Debian or \
-         Ubuntu, or krb5-libs on Red Hat"
+         Ubuntu, or krb5-libs on Red Hat; Keld supports it only on Linux"
     ))
 }
 

@@ -264,8 +264,7 @@ async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
     let local =
         files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
     let names: Vec<&str> = local.iter().map(|pipe| &*pipe.name).collect();
-    let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let name = run.name.unwrap_or_else(|| host_name().trim().to_owned());
+    let name = run.name.or_else(keld_env::os::platform::host_name).unwrap_or_default();
     let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if name.is_empty() || !name.chars().all(is_valid) {
         return Err(Failure::usage(

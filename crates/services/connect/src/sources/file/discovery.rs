@@ -44,8 +44,9 @@ impl FileId {
         Some(Self { device: device.parse().ok()?, inode: inode.parse().ok()? })
     }
 
+    #[allow(clippy::unnecessary_cast, reason = "`st_dev` is an `i32` on macOS")]
     fn of(stat: rustix::fs::Stat) -> Self {
-        Self { device: stat.st_dev, inode: stat.st_ino }
+        Self { device: stat.st_dev as u64, inode: stat.st_ino }
     }
 }
 
