@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer number. A crate may depend only on crates with a lower number.
-const LAYERS: [(&str, u8); 46] = [
+const LAYERS: [(&str, u8); 47] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -71,6 +71,7 @@ const LAYERS: [(&str, u8); 46] = [
     ("keld", 10),
     ("keld-sql", 10),
     ("keld-testkit", 11),
+    ("keld-endurance", 12),
 ];
 
 /// The workspace members that are exempt from the dependency layering: build tools and benchmarks.

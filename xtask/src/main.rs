@@ -5,6 +5,7 @@ mod cargo;
 mod check;
 mod codegen;
 mod docs;
+mod endurance;
 mod features;
 mod fuzz;
 mod guard;
@@ -34,6 +35,7 @@ fn main() -> anyhow::Result<()> {
         "import-schemas" => import_schemas::run(&rest),
         "codegen" => codegen::run(&rest),
         "docs" => docs::run(&rest),
+        "endurance" => endurance::run(&rest),
         "fuzz" => fuzz::run(&rest),
         "guard" => guard::run(&rest),
         "layers" => layers::run(),
@@ -44,7 +46,7 @@ fn main() -> anyhow::Result<()> {
         "test" => test::run(&rest),
         "tidy" => tidy::run(),
         _ => bail!(
-            "unknown command `{verb}`: one of bench, check, codegen, docs, fuzz, guard, import-schemas, layers, lint, package, imports, scenarios, test, tidy"
+            "unknown command `{verb}`: one of bench, check, codegen, docs, endurance, fuzz, guard, import-schemas, layers, lint, package, imports, scenarios, test, tidy"
         ),
     }
 }

@@ -1,0 +1,71 @@
+//! The stock producer and consumers, which run in `tests/python/endurance_driver.py`.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use anyhow::Result;
+use keld_testkit::{Driver, setup};
+use serde_json::{Value, json};
+
+use crate::model::Observed;
+
+#[derive(Debug)]
+pub(crate) struct Clients(Driver);
+
+/// The records that the clients sent and received during an operation.
+#[derive(Debug)]
+pub(crate) struct Traffic {
+    pub(crate) sent: Vec<Observed>,
+    pub(crate) received: Vec<Observed>,
+}
+
+/// The content of topics, as a new consumer reads it.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    /// The partition count of each topic that exists.
+    pub(crate) partitions: BTreeMap<String, usize>,
+    pub(crate) records: Vec<Observed>,
+}
+
+impl Clients {
+    pub(crate) fn start() -> Result<Self> {
+        let mut command = Command::new(setup::python()?);
+        command.arg("-B").arg(setup::tests_directory().join("python/endurance_driver.py"));
+        Ok(Self(Driver::start("endurance", command)?))
+    }
+
+    /// Starts to write to and read from `topics`, which maps names to partition counts.
+    pub(crate) fn start_traffic(
+        &mut self,
+        bootstrap: &str,
+        topics: &BTreeMap<&str, usize>,
+    ) -> Result<()> {
+        self.0.try_call("start_traffic", json!({ "bootstrap": bootstrap, "topics": topics }))?;
+        Ok(())
+    }
+
+    pub(crate) fn stop_traffic(&mut self) -> Result<Traffic> {
+        let mut response = self.0.try_call("stop_traffic", json!({}))?;
+        let sent = records(response["sent"].take())?;
+        let received = records(response["received"].take())?;
+        Ok(Traffic { sent, received })
+    }
+
+    pub(crate) fn read(&mut self, bootstrap: &str, topics: &[&str]) -> Result<Snapshot> {
+        let request = json!({ "bootstrap": bootstrap, "topics": topics });
+        let mut response = self.0.try_call("read", request)?;
+        let partitions = serde_json::from_value(response["partitions"].take())?;
+        Ok(Snapshot { partitions, records: records(response["records"].take())? })
+    }
+}
+
+fn records(list: Value) -> Result<Vec<Observed>> {
+    let rows: Vec<(String, usize, u64, Option<u64>)> = serde_json::from_value(list)?;
+    let records = rows.into_iter().map(|(topic, partition, number, offset)| Observed {
+        topic,
+        partition,
+        number,
+        offset,
+    });
+    Ok(records.collect())
+}

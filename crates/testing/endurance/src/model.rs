@@ -1,0 +1,216 @@
+//! The reference model: the state that the cluster must have. It shares no code with the product.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail, ensure};
+
+/// The topic names that operations choose from. They are few, so that names are reused.
+pub(crate) const TOPICS: &[&str] = &["orders", "clicks", "alerts"];
+
+/// The number of keys per partition, as in `endurance_driver.py`.
+const KEYS: u64 = 5;
+
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Model {
+    pub(crate) nodes: i32,
+    pub(crate) has_acls: bool,
+    /// The number of operations so far. It makes the names of groups and copies unique.
+    pub(crate) steps: usize,
+    pub(crate) topics: BTreeMap<String, Topic>,
+    /// The last deleted topic of each name, while it can be undeleted.
+    pub(crate) deleted: BTreeMap<String, Topic>,
+    /// The number of versions of each subject.
+    pub(crate) subjects: BTreeMap<String, usize>,
+    pub(crate) users: BTreeSet<String>,
+    /// The principals and topics of the READ ACLs.
+    pub(crate) acls: BTreeSet<(String, String)>,
+}
+
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Topic {
+    pub(crate) partitions: Vec<Log>,
+    pub(crate) is_compacted: bool,
+    pub(crate) is_tiered: bool,
+    /// The committed offset of each group on partition 0.
+    pub(crate) groups: BTreeMap<String, u64>,
+    pub(crate) copies: Vec<Derived>,
+}
+
+/// A pipe's output, a view or a mirror of a topic.
+#[derive(Clone, Debug)]
+pub(crate) struct Derived {
+    pub(crate) kind: Kind,
+    pub(crate) name: String,
+    /// The records that the copy must have, by the partition of the source.
+    pub(crate) partitions: Vec<Log>,
+    /// Whether the copy still receives the source's new records.
+    pub(crate) is_following: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Pipe,
+    View,
+    Mirror,
+}
+
+/// The records that a partition may have, in order. Any other record is a fault.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Log(pub(crate) Vec<Record>);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Record {
+    /// Unique in a run, and increasing in the order of writing.
+    pub(crate) number: u64,
+    /// `None` until a client has seen the offset.
+    pub(crate) offset: Option<u64>,
+    /// False if the write was not acknowledged, or if the broker may have removed the record.
+    pub(crate) is_required: bool,
+}
+
+/// A record that a client sent or received.
+#[derive(Clone, Debug)]
+pub(crate) struct Observed {
+    pub(crate) topic: String,
+    pub(crate) partition: usize,
+    pub(crate) number: u64,
+    /// `None` if the write was not acknowledged, or if offsets are not to be compared.
+    pub(crate) offset: Option<u64>,
+}
+
+impl Model {
+    /// Adds the records that the producer sent while the model changed from `before` to `self`.
+    pub(crate) fn append(&mut self, sent: &[Observed], before: &Self) {
+        for (name, topic) in &mut self.topics {
+            let was_compacted = before.topics.get(name).is_some_and(|old| old.is_compacted);
+            let may_compact = was_compacted || topic.is_compacted;
+            let following = topic.copies.iter_mut().filter(|copy| copy.is_following);
+
+            for logs in following.map(|copy| &mut copy.partitions).chain([&mut topic.partitions]) {
+                for write in sent.iter().filter(|write| write.topic == *name) {
+                    if logs.len() <= write.partition {
+                        logs.resize_with(write.partition + 1, Log::default);
+                    }
+                    logs[write.partition].0.push(Record {
+                        number: write.number,
+                        offset: write.offset,
+                        is_required: write.offset.is_some(),
+                    });
+                }
+                if may_compact {
+                    logs.iter_mut().for_each(Log::allow_compaction);
+                }
+            }
+        }
+    }
+}
+
+impl Topic {
+    /// Returns a topic with the same records and settings, but without groups and copies.
+    pub(crate) fn duplicate(&self) -> Self {
+        Self { groups: BTreeMap::new(), copies: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns the copy of this kind that still follows the topic.
+    pub(crate) fn follower(&self, kind: Kind) -> Option<&Derived> {
+        self.copies.iter().find(|copy| copy.kind == kind && copy.is_following)
+    }
+
+    /// Adds a copy that starts at the topic's first record.
+    pub(crate) fn add_copy(&mut self, kind: Kind, name: String) {
+        let partitions = self.partitions.clone();
+        self.copies.push(Derived { kind, name, partitions, is_following: true });
+    }
+
+    /// Returns the offset of the newest required record of partition 0.
+    pub(crate) fn last_offset(&self) -> Option<u64> {
+        self.partitions.first()?.0.iter().rfind(|record| record.is_required)?.offset
+    }
+}
+
+impl Log {
+    /// Makes every record optional that a later record with the same key replaces.
+    fn allow_compaction(&mut self) {
+        let mut keys = BTreeSet::new();
+        for record in self.0.iter_mut().rev() {
+            record.is_required &= keys.insert(record.number % KEYS);
+        }
+    }
+
+    /// Removes every record that a later stored record with the same key replaces.
+    pub(crate) fn compact(&mut self) {
+        let stored = self.0.iter().filter(|record| record.offset.is_some());
+        let newest: BTreeMap<u64, u64> =
+            stored.map(|record| (record.number % KEYS, record.number)).collect();
+        self.0.retain(|record| {
+            newest.get(&(record.number % KEYS)).is_none_or(|number| record.number >= *number)
+        });
+    }
+
+    /// Checks that `read` has only records of this log, once and in order, and learns offsets.
+    pub(crate) fn check_order(&mut self, read: &[Observed]) -> Result<()> {
+        let mut remaining = self.0.iter_mut();
+        for Observed { number, offset, .. } in read {
+            let Some(record) = remaining.find(|record| record.number == *number) else {
+                bail!("record {number} is repeated, out of order, or should have been removed");
+            };
+            if let (Some(expected), Some(actual)) = (record.offset, *offset) {
+                ensure!(expected == actual, "record {number} moved from {expected} to {actual}");
+            }
+            record.offset = record.offset.or(*offset);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check_order`], and also checks that `read` has every required record.
+    pub(crate) fn check(&mut self, read: &[Observed]) -> Result<()> {
+        self.check_order(read)?;
+
+        let present: BTreeSet<u64> = read.iter().map(|record| record.number).collect();
+        let mut required = self.0.iter().filter(|record| record.is_required);
+        match required.find(|record| !present.contains(&record.number)) {
+            Some(lost) => bail!("record {} (offset {:?}) is missing", lost.number, lost.offset),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Log, Observed, Record};
+
+    fn log(numbers: &[u64]) -> Log {
+        let record = |&number: &u64| Record { number, offset: Some(number), is_required: true };
+        Log(numbers.iter().map(record).collect())
+    }
+
+    fn accepts(log: &Log, numbers: &[u64]) -> bool {
+        let observed =
+            |&number: &u64| Observed { topic: String::new(), partition: 0, number, offset: None };
+        let read: Vec<Observed> = numbers.iter().map(observed).collect();
+        log.clone().check(&read).is_ok()
+    }
+
+    #[test]
+    fn lost_repeated_reordered_and_removed_records_are_faults() {
+        let log = log(&[1, 2, 3]);
+
+        assert!(accepts(&log, &[1, 2, 3]));
+        assert!(!accepts(&log, &[1, 3]));
+        assert!(!accepts(&log, &[1, 2, 2, 3]));
+        assert!(!accepts(&log, &[2, 1, 3]));
+        assert!(!accepts(&log, &[0, 1, 2, 3]));
+    }
+
+    #[test]
+    fn compaction_may_remove_only_replaced_records() {
+        let mut log = log(&[1, 2, 6]);
+
+        log.allow_compaction();
+        assert!(accepts(&log, &[1, 2, 6]) && accepts(&log, &[2, 6]));
+        assert!(!accepts(&log, &[1, 6]));
+
+        log.compact();
+        assert!(accepts(&log, &[2, 6]) && !accepts(&log, &[1, 2, 6]));
+    }
+}

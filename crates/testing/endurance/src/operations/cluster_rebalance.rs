@@ -1,0 +1,24 @@
+//! Balances replicas and leaders across the brokers.
+
+use anyhow::Result;
+
+use super::{Operation, Step};
+use crate::model::Model;
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "cluster-rebalance",
+    arguments: &[],
+    stops_clients: false,
+    precondition,
+    action,
+    effect: |_, _| {},
+};
+
+fn precondition(model: &Model, _: &Step) -> bool {
+    model.nodes > 1
+}
+
+fn action(world: &mut World, _: &Model, _: &Step) -> Result<()> {
+    world.keld(&["cluster", "rebalance", "--execute"])
+}

@@ -1,0 +1,33 @@
+//! Fails over a mirror that has caught up. It keeps its records and receives no more.
+
+use anyhow::{Context, Result};
+
+use super::{Operation, Step};
+use crate::model::{Kind, Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "link-failover",
+    arguments: &[("topic", TOPICS)],
+    stops_clients: true,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.topics.get(step.topic()).is_some_and(|topic| topic.follower(Kind::Mirror).is_some())
+}
+
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
+    let mirror = model.topics[step.topic()].follower(Kind::Mirror).context("no mirror")?;
+    let target = world.second_cluster()?;
+    world.keld_at(&target, &["link", "failover", &mirror.name]).map(drop)
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    let Some(topic) = model.topics.get_mut(step.topic()) else { return };
+    for mirror in topic.copies.iter_mut().filter(|copy| copy.kind == Kind::Mirror) {
+        mirror.is_following = false;
+    }
+}

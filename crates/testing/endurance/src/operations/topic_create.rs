@@ -1,0 +1,29 @@
+//! Creates a topic, possibly with the name of a deleted one.
+
+use anyhow::Result;
+
+use super::{Operation, Step};
+use crate::model::{Log, Model, TOPICS, Topic};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "topic-create",
+    arguments: &[("topic", TOPICS), ("partitions", &["1", "3"])],
+    stops_clients: false,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    !model.topics.contains_key(step.topic())
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    world.keld(&["topic", "create", step.topic(), "-p", step.text("partitions")])
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    let partitions = vec![Log::default(); step.number("partitions")];
+    model.topics.insert(step.topic().to_owned(), Topic { partitions, ..Topic::default() });
+}

@@ -1,0 +1,31 @@
+//! Restores a tiered topic from the object store under another name.
+
+use anyhow::Result;
+
+use super::{Operation, Step};
+use crate::model::{Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "topic-restore",
+    arguments: &[("topic", TOPICS), ("to", TOPICS)],
+    stops_clients: true,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.topics.get(step.topic()).is_some_and(|topic| topic.is_tiered)
+        && !model.topics.contains_key(step.text("to"))
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    world.keld(&["restore", "--flush"])?;
+    world.keld(&["restore", step.topic(), "--as", step.text("to")])
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    let restored = model.topics[step.topic()].duplicate();
+    model.topics.insert(step.text("to").to_owned(), restored);
+}

@@ -1,0 +1,28 @@
+//! Brings back the last deleted topic of a name, with its records and consumer offsets.
+
+use anyhow::Result;
+
+use super::{Operation, Step};
+use crate::model::{Model, TOPICS};
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "topic-undelete",
+    arguments: &[("topic", TOPICS)],
+    stops_clients: false,
+    precondition,
+    action,
+    effect,
+};
+
+fn precondition(model: &Model, step: &Step) -> bool {
+    model.deleted.contains_key(step.topic()) && !model.topics.contains_key(step.topic())
+}
+
+fn action(world: &mut World, _: &Model, step: &Step) -> Result<()> {
+    world.keld(&["topic", "undelete", step.topic()])
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    model.topics.extend(model.deleted.remove_entry(step.topic()));
+}

@@ -1,0 +1,32 @@
+//! Creates a user, or deletes it if it exists. The user's ACLs stay.
+
+use anyhow::Result;
+
+use super::{Operation, Step};
+use crate::model::Model;
+use crate::world::World;
+
+pub(super) const OPERATION: Operation = Operation {
+    name: "user-toggle",
+    arguments: &[("user", &["shop", "billing"])],
+    stops_clients: false,
+    precondition: |_, _| true,
+    action,
+    effect,
+};
+
+fn action(world: &mut World, model: &Model, step: &Step) -> Result<()> {
+    let user = step.text("user");
+    if model.users.contains(user) {
+        return world.keld(&["user", "delete", user]);
+    }
+
+    let file = world.write_file("password.txt", "endurance-password")?;
+    world.keld(&["user", "create", user, "--password-file", &file, "-m", "SCRAM-SHA-256"])
+}
+
+fn effect(model: &mut Model, step: &Step) {
+    if !model.users.remove(step.text("user")) {
+        model.users.insert(step.text("user").to_owned());
+    }
+}

@@ -1,0 +1,136 @@
+//! Executes a sequence: a `cluster` line, then one operation per line.
+
+use std::collections::BTreeMap;
+use std::panic::{self, AssertUnwindSafe};
+use std::time::Instant;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use keld_scenario::{ParsedCommand, Script};
+
+use crate::checks;
+use crate::model::Model;
+use crate::operations::{self, Operation, Step};
+use crate::world::{CommandFailed, World};
+
+/// A command can fail on a broker's stale metadata, so only repeated failures are a refusal.
+const ATTEMPTS: u32 = 4;
+
+#[derive(Default, Debug)]
+pub(crate) struct Run {
+    world: Option<World>,
+    pub(crate) model: Model,
+}
+
+/// The outcome of a line that broke no rule.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    Done,
+    /// The operation's precondition does not hold.
+    Skipped,
+    /// The command failed with this message, and changed nothing.
+    Refused(String),
+}
+
+impl Run {
+    /// Executes a line and prints its outcome. A panic of the harness, such as for a node that does
+    /// not start, is returned as an error.
+    pub(crate) fn execute_line(&mut self, line: &str) -> Result<Outcome> {
+        let start = Instant::now();
+        let command = ParsedCommand::parse(line);
+        let result = panic::catch_unwind(AssertUnwindSafe(|| self.execute(&command)));
+        let result = result.unwrap_or_else(|_| Err(anyhow!("the harness panicked")));
+
+        let seconds = start.elapsed().as_secs_f64();
+        match &result {
+            Ok(outcome) => println!("{seconds:6.1} s  {line}: {outcome:?}"),
+            Err(error) => println!("{seconds:6.1} s  {line}: FAILED: {error:#}"),
+        }
+        result
+    }
+
+    fn execute(&mut self, command: &ParsedCommand<'_>) -> Result<Outcome> {
+        if command.verb == "cluster" {
+            let nodes: u8 = command.number("nodes").unwrap_or(1);
+            let has_acls = command.option("acls") == Some("on");
+            ensure!(matches!(nodes, 1 | 3), "`nodes` must be 1 or 3");
+            self.model = Model { nodes: nodes.into(), has_acls, ..Model::default() };
+            self.world = Some(World::start(nodes.into(), has_acls)?);
+            return Ok(Outcome::Done);
+        }
+
+        let (operation, step) = operations::parse(command)?;
+        ensure!(self.world.is_some(), "the first line must be `cluster nodes=N acls=on|off`");
+        if !(operation.precondition)(&self.model, &step) {
+            return Ok(Outcome::Skipped);
+        }
+
+        self.model.steps += 1;
+        let mut is_outcome_unknown = false;
+        let mut outcome = Outcome::Skipped;
+        for _ in 0..ATTEMPTS {
+            outcome = self.attempt(operation, &step, &mut is_outcome_unknown)?;
+            if outcome == Outcome::Done {
+                break;
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Runs the action once under traffic, and waits until the cluster matches the model.
+    ///
+    /// `is_outcome_unknown` lasts across attempts, because a command can take effect late.
+    fn attempt(
+        &mut self,
+        operation: &Operation,
+        step: &Step,
+        is_outcome_unknown: &mut bool,
+    ) -> Result<Outcome> {
+        let world = self.world.as_mut().context("no cluster")?;
+        let before = self.model.clone();
+        let mut topics = BTreeMap::new();
+        for (name, topic) in &before.topics {
+            if !operation.stops_clients || name != step.topic() {
+                topics.insert(name.as_str(), topic.partitions.len());
+            }
+        }
+
+        world.clients.start_traffic(&world.cluster.bootstrap(), &topics)?;
+        let result = (operation.action)(world, &before, step);
+        let traffic = world.clients.stop_traffic().context(checks::RECORDS)?;
+        checks::traffic(&before, &traffic)?;
+
+        let mut changed = before.clone();
+        (operation.effect)(&mut changed, step);
+        changed.append(&traffic.sent, &before);
+        let Err(error) = result else {
+            self.model = checks::eventually(|| checks::state(world, &changed))?;
+            return Ok(Outcome::Done);
+        };
+
+        let failure = error.downcast::<CommandFailed>()?;
+        *is_outcome_unknown |= failure.is_outcome_unknown;
+        let mut unchanged = before.clone();
+        unchanged.append(&traffic.sent, &before);
+        let settled = checks::eventually(|| match checks::state(world, &unchanged) {
+            Ok(model) => Ok((model, Outcome::Refused(failure.to_string()))),
+            Err(_) if *is_outcome_unknown => Ok((checks::state(world, &changed)?, Outcome::Done)),
+            Err(error) => Err(error),
+        });
+
+        let (model, outcome) =
+            settled.with_context(|| format!("after {failure}")).context(checks::COMMANDS)?;
+        self.model = model;
+        Ok(outcome)
+    }
+}
+
+/// In a scenario file, an operation that is done prints nothing.
+impl Script for Run {
+    fn command(&mut self, command: &ParsedCommand<'_>) -> String {
+        match self.execute(command) {
+            Ok(Outcome::Done) => String::new(),
+            Ok(outcome) => format!("{}: {outcome:?}\n", command.verb),
+            Err(error) => panic!("{command:?}: {error:#}"),
+        }
+    }
+}
