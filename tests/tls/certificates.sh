@@ -2,7 +2,7 @@
 # Writes certificates, keystores and revocation lists of many forms to the current directory.
 # NAME.pem holds a key and its chain. Passwords are "secret". `Keystores.java` adds keytool's forms.
 # Without the argument `all`, it stops after the files for revocation and renewal.
-# The argument `policies` adds certificates with policies and extended key usages to those.
+# The argument `policies` adds certificates with policies, extended key usages and PSS salts.
 set -euo pipefail
 
 subject=/O=Example/CN=localhost/emailAddress=a@b.invalid
@@ -71,6 +71,29 @@ if [ "${1:-}" = policies ]; then
   sign below-explicit-ca explicit-ca "$subject" "$localhost"
   cp plain.key forger.key && self_signed forger /CN=ca
   sign forged-policy forger "$subject" "$policy"
+
+  sign explicit-policy explicit-ca "$subject" certificatePolicies=1.2.3.4
+  sign explicit-any explicit-ca "$subject" certificatePolicies=2.5.29.32.0
+  sign explicit-other explicit-ca "$subject" certificatePolicies=1.2.3.5
+  qualified=$'certificatePolicies=critical,@it\n[it]\npolicyIdentifier=1.2.3.4\nCPS.1=urn:cps'
+  sign explicit-qualified explicit-ca "$subject" "$qualified"
+  mapping=$'\npolicyMappings=critical,1.2.3.4:1.2.3.5\ninhibitAnyPolicy=critical,0'
+  sign mapping-ca ca /CN=mapping-ca "$constrained,requireExplicitPolicy:1$mapping"
+  sign mapped-policy mapping-ca "$subject" certificatePolicies=1.2.3.5
+  sign unmapped-policy mapping-ca "$subject" certificatePolicies=1.2.3.4
+  sign inhibited-any mapping-ca "$subject" certificatePolicies=2.5.29.32.0
+  sign lenient-ca ca /CN=lenient-ca "$constrained,requireExplicitPolicy:2"
+  sign below-lenient-ca lenient-ca "$subject" "$localhost"
+  sign inner-ca lenient-ca /CN=inner-ca "$is_ca"
+  sign below-inner-ca inner-ca "$subject" "$policy"
+  cat lenient-ca.crt >>below-inner-ca.pem
+
+  longest_salt=(-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max)
+  for hash in sha256 sha384 sha512; do
+    sign "pss-$hash" ca "$subject" "$localhost" "-$hash" "${longest_salt[@]}"
+  done
+  sign pss-version-1 ca "$subject" "" "${longest_salt[@]}"
+  sign forged-pss forger "$subject" "" "${longest_salt[@]}"
 fi
 
 [ "${1:-}" = all ] || exit 0

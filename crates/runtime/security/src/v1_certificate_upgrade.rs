@@ -5,10 +5,11 @@
 //! without extensions the same as one with a CRL number. Only those fields are added. The signature
 //! still covers the original bytes, so the verifier must check it against [`Upgraded::signed`].
 //!
-//! The same mechanism removes critical policy extensions, which `webpki` refuses although they
-//! restrict nothing for a verifier that accepts any policy.
+//! The same mechanism removes critical policy extensions, which `webpki` refuses. The verifier
+//! checks them with [`check_path`](crate::certificate_policies::check_path).
 
-use crate::asn1::{EXPLICIT_0, INTEGER, content, fields, sequence};
+use crate::asn1::{EXPLICIT_0, INTEGER, fields, sequence};
+use crate::certificate_policies::{EXTENSIONS, is_critical_policy};
 
 /// The field `[0] INTEGER 2`, which marks a certificate as version 3.
 const CERTIFICATE_VERSION_3: &[u8] = &[EXPLICIT_0, 3, INTEGER, 1, 2];
@@ -22,18 +23,6 @@ const CRL_VERSION_2: &[u8] = &[INTEGER, 1, 1];
 /// 2.5.29.20), set to zero.
 const CRL_EXTENSIONS: &[u8] =
     &[EXPLICIT_0, 14, 0x30, 12, 0x30, 10, 6, 3, 0x55, 0x1d, 20, 4, 3, INTEGER, 1, 0];
-
-/// The first byte of a certificate's extensions, the field `[3]`.
-const EXTENSIONS: u8 = 0xa3;
-/// The encoded OIDs of `certificatePolicies`, `policyMappings`, `policyConstraints` and
-/// `inhibitAnyPolicy`, without their last byte.
-const STANDARD_EXTENSION: [u8; 4] = [6, 3, 0x55, 0x1d];
-const POLICIES: u8 = 32;
-const POLICY_MAPPINGS: u8 = 33;
-const POLICY_CONSTRAINTS: u8 = 36;
-const INHIBIT_ANY_POLICY: u8 = 54;
-/// The first byte of `requireExplicitPolicy` in `policyConstraints`.
-const REQUIRE_EXPLICIT_POLICY: u8 = 0x80;
 
 /// A function that takes the DER fields of a certificate's or CRL's signed portion, and adds those
 /// that the newer X.509 version requires. It returns `None` if no upgrade is needed.
@@ -66,13 +55,13 @@ impl Upgraded {
     }
 
     /// Re-encodes a certificate without its critical policy extensions. Returns `None` if it has
-    /// none. A constraint that requires an explicit policy stays, and so is refused.
+    /// none.
     pub fn without_critical_policies(der: &[u8]) -> Option<Self> {
         let [signed, algorithm, signature] = *fields(der)? else { return None };
         let mut parts = fields(signed)?;
         let last = parts.pop().filter(|field| field.starts_with(&[EXTENSIONS]))?;
         let all = fields(fields(last)?.first()?)?;
-        let kept: Vec<&[u8]> = all.iter().copied().filter(|it| !is_ignorable_policy(it)).collect();
+        let kept: Vec<&[u8]> = all.iter().copied().filter(|it| !is_critical_policy(it)).collect();
         if kept.len() == all.len() {
             return None;
         }
@@ -100,24 +89,21 @@ impl Upgraded {
         })
     }
 
+    /// The bytes that the issuer signed, for the to-be-signed portion `content` of a certificate or
+    /// CRL that may be one of `all`.
+    pub fn signed_bytes<'a>(all: &[&'a Self], content: &'a [u8]) -> &'a [u8] {
+        all.iter().copied().find(|it| it.content == content).map_or(content, |it| &it.signed)
+    }
+
+    /// Like [`Self::signed_bytes`], for a whole certificate.
+    pub fn signed_portion<'a>(all: &[&'a Self], der: &'a [u8]) -> Option<&'a [u8]> {
+        Some(Self::signed_bytes(all, fields(der)?.first().copied()?))
+    }
+
     fn new(der: &[u8], upgrade: UpgradeFields) -> Option<Self> {
         let [signed, algorithm, signature] = *fields(der)? else { return None };
         let content = sequence(&upgrade(fields(signed)?)?)?;
         let der = sequence(&[&content, algorithm, signature])?;
         Some(Self { der, content, signed: signed.to_vec() })
-    }
-}
-
-/// Whether `extension` is critical, and about policies without requiring one.
-fn is_ignorable_policy(extension: &[u8]) -> bool {
-    // Only a critical extension has the flag between its OID and its value.
-    let parts = fields(extension).unwrap_or_default();
-    let [oid, _critical, value] = parts[..] else { return false };
-    match oid.strip_prefix(&STANDARD_EXTENSION) {
-        Some([POLICIES | POLICY_MAPPINGS | INHIBIT_ANY_POLICY]) => true,
-        Some([POLICY_CONSTRAINTS]) => content(value).and_then(fields).is_some_and(|constraints| {
-            !constraints.iter().any(|it| it.starts_with(&[REQUIRE_EXPLICIT_POLICY]))
-        }),
-        _ => false,
     }
 }

@@ -13,6 +13,7 @@ mod error;
 mod expiry;
 mod inline_stores;
 mod keystore;
+mod longest_pss_salt;
 mod record_framing;
 mod reload;
 mod store_files;

@@ -4,16 +4,19 @@
 //! - A certificate that is itself in the truststore, even a CA's. It must be valid and not revoked.
 //! - A version 1 certificate. `webpki` gets it in the encoding of version 3, and checks the issuer's
 //!   signature against the original bytes (see [`Upgraded`]).
-//! - Critical policy extensions, by the same means, unless they require an explicit policy.
+//! - Critical policy extensions, by the same means, if the path meets their constraints.
+//! - RSASSA-PSS signatures with the longest salt.
 //! - `anyExtendedKeyUsage` in place of the usage for clients or servers.
 //! - A host name in the common name, if no subject alternative name is a DNS name.
 //!
 //! A CA without a revocation list is not checked for revocations. An overdue list stays in force.
 
 use super::curve_p521::{ALGORITHMS, PeerAlgorithm};
+use super::longest_pss_salt;
 use super::truststore::{RevocationList, Truststore};
 use keld_config::{ClientAuth, SslOptions};
 use keld_security::certificate::Certificate;
+use keld_security::certificate_policies::{self, NoValidPolicy};
 use keld_security::v1_certificate_upgrade::Upgraded;
 use keld_security::weak_algorithms::WeakAlgorithm;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -152,8 +155,9 @@ impl PeerVerifier {
         let upgraded = lists.iter().map(|list| &list.upgraded).chain([&chain.upgraded]);
         let upgraded: Vec<&Upgraded> =
             upgraded.flatten().chain(&chain.upgraded_intermediates).collect();
-        let adapt = |inner: &PeerAlgorithm| OverSignedBytes { inner: *inner, upgraded: &upgraded };
-        let adapted: Vec<_> = ALGORITHMS.all.iter().map(adapt).collect();
+        let adapt = |inner: PeerAlgorithm| OverSignedBytes { inner, upgraded: &upgraded };
+        let all = ALGORITHMS.all.iter().copied().chain(longest_pss_salt::algorithms());
+        let adapted: Vec<_> = all.map(adapt).collect();
         let algorithms: Vec<_> =
             adapted.iter().map(|it| it as &dyn SignatureVerificationAlgorithm).collect();
 
@@ -171,7 +175,7 @@ impl PeerVerifier {
             now,
             OrAnyUsage(usage),
             revocation,
-            Some(&|path| self.check_anchor(path)),
+            Some(&|path| self.check_anchor(path).and_then(|()| check_policies(path, &upgraded))),
         )?;
         let constrains =
             |der: &[u8]| Certificate::parse(der).is_none_or(|it| it.has_name_constraints());
@@ -206,6 +210,7 @@ impl PeerVerifier {
             Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
             Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
             Error::UnknownIssuer => CertificateError::UnknownIssuer,
+            Error::ExtensionValueInvalid if chain.has_critical_policies() => other(NoValidPolicy),
             Error::CaUsedAsEndEntity if chain.leaf.names_as_issuer(&chain.leaf) => {
                 CertificateError::UnknownIssuer
             }
@@ -259,6 +264,11 @@ impl<'a> PeerChain<'a> {
         CertificateDer::from(self.upgraded.as_ref().map_or(&**self.der, |it| &*it.der))
     }
 
+    fn has_critical_policies(&self) -> bool {
+        !self.upgraded_intermediates.is_empty()
+            || Upgraded::without_critical_policies(self.der).is_some()
+    }
+
     fn parsed_intermediates(&self) -> impl Iterator<Item = Certificate<'_>> {
         self.intermediates.iter().filter_map(|der| Certificate::parse(der))
     }
@@ -284,6 +294,16 @@ impl<'a> PeerChain<'a> {
             Err(error) => Err(other(error)),
         }
     }
+}
+
+/// Rejects a path that does not meet its policy constraints. `webpki` has no error for that.
+fn check_policies(path: &VerifiedPath<'_>, upgraded: &[&Upgraded]) -> Result<(), webpki::Error> {
+    let issuers = path.intermediate_certificates().rev().map(|it| it.der());
+    let certificates: Vec<_> = issuers.chain([path.end_entity().der()]).collect();
+    let signed: Option<Vec<&[u8]>> =
+        certificates.iter().map(|der| Upgraded::signed_portion(upgraded, der)).collect();
+    certificate_policies::check_path(&signed.ok_or(webpki::Error::BadDer)?)
+        .map_err(|NoValidPolicy| webpki::Error::ExtensionValueInvalid)
 }
 
 /// Whether one of the revocation `lists` revokes `certificate`, which is from the truststore.
@@ -319,12 +339,8 @@ impl SignatureVerificationAlgorithm for OverSignedBytes<'_> {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        let upgraded = self.upgraded.iter().find(|it| it.content == message);
-        self.inner.verify_signature(
-            public_key,
-            upgraded.map_or(message, |it| &it.signed),
-            signature,
-        )
+        let signed = Upgraded::signed_bytes(self.upgraded, message);
+        self.inner.verify_signature(public_key, signed, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

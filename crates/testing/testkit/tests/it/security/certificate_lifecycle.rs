@@ -92,15 +92,20 @@ impl TlsNode {
 }
 
 #[test]
-fn critical_policies_and_any_usage_are_accepted_unless_they_restrict_the_client() {
+fn policies_usages_and_pss_salts_are_verified_as_in_java() {
     let files = CertificateFiles::create(&["policies"]);
     let [keystore, truststore] = ["plain.pem", "ca.crt"].map(|name| files.path(name));
     let stores = [("ssl.keystore.location", &*keystore), ("ssl.truststore.location", &*truststore)];
     let node = TlsNode::start(files, &stores);
-    for name in ["critical-policy", "any-usage", "below-policy-ca"] {
+    let accepted = "critical-policy any-usage below-policy-ca explicit-policy explicit-any \
+        mapped-policy below-lenient-ca pss-sha256 pss-sha384 pss-sha512 pss-version-1";
+    for name in accepted.split(' ') {
         assert_eq!(node.connect(&format!("{name}.pem")), Ok(()), "{name}");
     }
-    for name in ["server-usage", "below-explicit-ca", "forged-policy"] {
+
+    let refused = "server-usage below-explicit-ca forged-policy explicit-other explicit-qualified \
+        unmapped-policy inhibited-any below-inner-ca forged-pss";
+    for name in refused.split(' ') {
         assert!(node.connect(&format!("{name}.pem")).is_err(), "{name}");
     }
 }
