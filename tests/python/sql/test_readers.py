@@ -281,6 +281,24 @@ class Readers(unittest.TestCase):
         flush()
         self.assertIn("schema 01010101-0101-0101-0101-010101010101 is not known", error("select * from unknown"))
 
+    def test_a_prefix_applies_if_the_header_does_not_describe_the_data(self):
+        def register(subject, schema, kind):
+            body = {"schemaType": kind, "schema": json.dumps(schema)}
+            self.assertEqual(http(f"{REGISTRY}/subjects/{subject}/versions", body)[0], 200)
+            return struct.pack(">bi", 0, registry.get_latest_version(subject).schema_id)
+
+        record = {"type": "record", "name": "Stale", "fields": [{"name": "n", "type": "int"}]}
+        prefix = register("stale-first", record, "AVRO")
+        stale = [register("stale-avro", "long", "AVRO"), register("stale-json", {"type": "array"}, "JSON")]
+        create("stale")
+        for header in [*stale, b"\x01" * 17, b"malformed"]:
+            send("stale", prefix + b"\x0e", headers={"__value_schema_id": header})
+        flush()
+
+        expected = [{"n": 7}] * 4
+        self.assertEqual(objects("select * from stale"), expected)
+        self.assertEqual([record["value"] for record in fetch("stale", "avro")[1]], expected)
+
     def test_formats_can_be_annotations_for_the_broker_and_for_clients(self):
         schema = {"type": "object", "properties": {"day": {"type": "string", "format": "date"}}}
         body = {"schemaType": "JSON", "schema": json.dumps(schema)}

@@ -48,6 +48,10 @@ impl RestError {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, error_code, message)
     }
 
+    pub(crate) fn is_unprocessable(&self) -> bool {
+        self.status == StatusCode::UNPROCESSABLE_ENTITY
+    }
+
     pub(crate) fn not_found(error_code: u32, message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, error_code, message)
     }

@@ -216,8 +216,23 @@ impl SchemaCache {
     }
 
     /// Converts a record's key or value from the Schema Registry wire format to JSON text.
-    /// `header` is the record header that names its schema, if there is one.
+    /// `header` is the record header that names its schema, if there is one. If it does not
+    /// describe the data, a prefix applies.
     pub(crate) async fn deserialize(
+        &self,
+        data: &[u8],
+        header: Option<&[u8]>,
+        protobuf: ProtobufJson,
+    ) -> Result<Vec<u8>> {
+        let named = self.deserialize_framed(data, header, protobuf).await;
+        let is_stale = header.is_some()
+            && Schemas::id_of(data).is_some()
+            // The data of a JSON Schema is returned unchecked, and no JSON starts like a prefix.
+            && named.as_ref().map_or_else(RestError::is_unprocessable, |json| json == data);
+        if is_stale { self.deserialize_framed(data, None, protobuf).await } else { named }
+    }
+
+    async fn deserialize_framed(
         &self,
         data: &[u8],
         header: Option<&[u8]>,

@@ -193,9 +193,13 @@ impl<'s> TrackedReader<'s> {
         let records = self.reader.next().await?;
         Progress::add(&context.progress().offsets_read, remaining - self.reader.remaining());
         Progress::add(&context.progress().bytes, self.reader.bytes - bytes);
-        let missing = context.schemas().missing_for(table, records.iter().flatten());
-        context.schemas().load(missing).await?;
-        Ok(records)
+        loop {
+            let missing = context.schemas().missing_for(table, records.iter().flatten());
+            if missing.is_empty() {
+                return Ok(records);
+            }
+            context.schemas().load(missing).await?;
+        }
     }
 }
 

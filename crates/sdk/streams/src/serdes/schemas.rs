@@ -136,8 +136,17 @@ impl Registered {
         Ok(())
     }
 
-    /// Decodes a value to JSON text, with the schema that `header` or else its prefix names.
+    /// Decodes a value to JSON text, with the schema that `header` or else its prefix names. The
+    /// prefix also applies if the header does not describe the value.
     pub(crate) fn read(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
+        let named = self.read_framed(bytes, header);
+        let is_stale = header.is_some()
+            && named.as_ref().is_err_and(|error| !error.is_transient())
+            && Framed::detect(bytes, None).is_ok();
+        if is_stale { self.read_framed(bytes, None) } else { named }
+    }
+
+    fn read_framed(&self, bytes: &[u8], header: Option<&[u8]>) -> Result<String, BadData> {
         let framed = Framed::split(bytes, header).map_err(BadData::new)?;
         let id = framed.id;
         let value = match &*self.known(id)? {
@@ -334,6 +343,9 @@ mod tests {
         let guid = 0xef52_4ea1_b91e_7317_3d93_8ade_36c1_db32_u128.to_be_bytes();
         for header in [&bytes[..5], &[&[1], &guid[..]].concat()] {
             assert_eq!(writer.read(&bytes[5..], Some(header)).expect("readable"), "7");
+        }
+        for stale in [&bytes[..5], &[0, 0, 0, 0, 99], b"malformed"] {
+            assert_eq!(writer.read(&bytes, Some(stale)).expect("read by its prefix"), "7");
         }
         let error = schema().read(&bytes, None).expect_err("no credentials");
         assert!(error.is_transient() && error.to_string().contains("authentication"), "{error}");

@@ -19,7 +19,7 @@ const PARTITIONS_MAX: usize = 16;
 const RECORDS_MAX: usize = 2000;
 const BYTES_MAX: usize = 4 << 20;
 
-/// Binary data can look like the wire format, so only this many schema IDs are looked up.
+/// Binary data can look like the wire format, so only this many schema IDs are looked up at once.
 const SCHEMAS_MAX: usize = 32;
 
 /// Returns the table of all records of `topic`, and the sampled records.
@@ -32,11 +32,14 @@ pub(super) async fn infer(
     let values = || records.iter().filter_map(RecordPart::value);
     let schemas = context.schemas();
     let load = |ids: BTreeSet<SchemaId>| schemas.load(ids.into_iter().take(SCHEMAS_MAX).collect());
-    load(schemas.missing(values())).await?;
-    match load(schemas.missing(keys())).await {
-        // Numeric keys often look like the wire format, and must not need access to the registry.
-        Err(error) if error.kind == ErrorKind::Denied => {}
-        loaded => loaded?,
+    // The second round loads the schemas of prefixes behind stale headers.
+    for _ in 0..2 {
+        load(schemas.missing(values())).await?;
+        match load(schemas.missing(keys())).await {
+            // Numeric keys often look like the wire format, and must not need access to the registry.
+            Err(error) if error.kind == ErrorKind::Denied => {}
+            loaded => loaded?,
+        }
     }
     let has_schema = |data| schemas.split(data).is_ok_and(|wire| wire.to_json().is_ok());
     let mut table = TableSpec {

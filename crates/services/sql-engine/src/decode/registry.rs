@@ -38,6 +38,12 @@ impl<'r> RecordPart<'r> {
         Framed::detect(self.data, self.header)
     }
 
+    /// This part without its header, if it has a header and also starts like a prefix.
+    fn by_prefix(self) -> Option<Self> {
+        let prefixed = Self { header: None, ..self };
+        (self.header.is_some() && prefixed.framed().is_ok()).then_some(prefixed)
+    }
+
     /// Whether this is a JSON object whose schema a header names. It needs no registry to be read.
     pub(crate) fn is_named_json(self) -> bool {
         self.header.is_some() && is_json_object(self.data)
@@ -61,7 +67,8 @@ impl SchemaCache {
         Self { source: Schemas::new(client).into(), loaded: RwLock::default() }
     }
 
-    /// The schemas that `parts` need and that have not been loaded.
+    /// The schemas that `parts` need and that have not been loaded. Ask again after loading them:
+    /// only a header's schema shows whether the header is stale, and a prefix applies.
     pub(crate) fn missing<'d>(
         &self,
         parts: impl Iterator<Item = RecordPart<'d>>,
@@ -69,7 +76,7 @@ impl SchemaCache {
         // The first part with each schema shows whether that is a JSON Schema.
         let mut first = BTreeMap::new();
         for part in parts {
-            if let Ok(framed) = part.framed() {
+            if let Ok(framed) = self.without_stale_header(part).framed() {
                 first.entry(framed.id).or_insert(part);
             }
         }
@@ -79,7 +86,8 @@ impl SchemaCache {
         first.into_keys().collect()
     }
 
-    /// The IDs that `table` needs to decode `records`, and that have not been loaded.
+    /// The IDs that `table` needs to decode `records`, and that have not been loaded. Load them
+    /// and ask again until none are left.
     pub fn missing_for<'r>(
         &self,
         table: &TableSpec,
@@ -147,8 +155,29 @@ impl SchemaCache {
         }
     }
 
+    /// Drops a header that does not describe the data, if the data has a prefix.
+    fn without_stale_header<'d>(&self, part: RecordPart<'d>) -> RecordPart<'d> {
+        part.by_prefix().filter(|_| self.has_stale_header(part)).unwrap_or(part)
+    }
+
+    /// Whether the header of `part`, which starts like a prefix, is known not to describe it.
+    fn has_stale_header(&self, part: RecordPart<'_>) -> bool {
+        let Ok(framed) = part.framed() else { return true };
+        if !self.loaded.read().unwrap_or_else(PoisonError::into_inner).contains_key(&framed.id) {
+            return false;
+        }
+
+        // No JSON starts like a prefix.
+        let Ok(wire) = self.split_framed(part) else { return true };
+        matches!(*wire.schema, Schema::Json(_)) || wire.to_json().is_err()
+    }
+
     /// Splits `part` into its loaded schema, the Protobuf message indexes and the payload.
     pub(crate) fn split<'d>(&self, part: RecordPart<'d>) -> Result<WireValue<'d>, String> {
+        self.split_framed(self.without_stale_header(part))
+    }
+
+    fn split_framed<'d>(&self, part: RecordPart<'d>) -> Result<WireValue<'d>, String> {
         let framed = part.framed().map_err(|error| error.to_string())?;
         let (id, schema) = self.find(framed.id).ok_or_else(|| not_known(framed.id))?;
         let (indexes, payload) = match &*schema {

@@ -91,12 +91,15 @@ impl TopicSource {
 
     fn load_schemas(&self, records: &[(i32, Record)]) -> Result<()> {
         let schemas = self.client.context.schemas();
-        let missing = schemas.missing_for(&self.table, records.iter().map(|(_, record)| record));
-        if !missing.is_empty() {
+        loop {
+            let missing =
+                schemas.missing_for(&self.table, records.iter().map(|(_, record)| record));
+            if missing.is_empty() {
+                return Ok(());
+            }
             let schemas = Arc::clone(schemas);
             self.client.wait(async move { schemas.load(missing).await })?;
         }
-        Ok(())
     }
 
     pub(crate) fn decode(&self, records: &[(i32, Record)], needs_ids: bool) -> Result<Decoded> {
