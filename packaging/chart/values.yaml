@@ -43,10 +43,14 @@ users:
   # inter-node authentication. These users are created with the cluster. Add more later with
   # `keld apply` or kafka-configs. With users, Prometheus needs one of them to read metrics.
   secret: ""
-  # Without `tls.secret`, makes the controllers require node-password. Otherwise any pod that reaches
-  # port 9093 can change the cluster. Set it at installation: changing it needs a restart of all pods
-  # at once. With `tls.secret`, the controllers always require a certificate.
-  authenticateControllers: false
+  # Without `tls.secret`, makes the controllers require node-password, which must not contain " or \.
+  # Otherwise any pod that reaches port 9093 can change the cluster. If it is null, `helm install` turns
+  # it on, `helm upgrade` keeps it as it is, and `helm template` leaves it off. Changing it needs a
+  # restart of all pods at once. With `tls.secret`, the controllers always require a certificate.
+  authenticateControllers: null
+  # Closes the open controller port of a running cluster with three rolling restarts. Upgrade with 1
+  # (also listen on 9097, with node-password), 2 (connect to 9097) and 3 (close 9093), and keep 3.
+  controllerMigrationStep: 0
 
 # The console, the REST proxy, metrics and health checks, on port 9464.
 console:

@@ -1,24 +1,27 @@
-"""Runs one node as the Helm chart renders it, and checks the effect of each security value.
+"""Runs nodes as the Helm chart renders them, and checks the effect of each security value.
 
-Arguments: helm, keld, an empty directory and five free ports. Only addresses and paths are
+Arguments: helm, keld, an empty directory and six free ports. Only addresses and paths are
 replaced; a Secret is a dictionary here.
 """
 
 import contextlib
 import http.client
+import http.server
+import json
 import re
 import socket
 import ssl
 import struct
 import subprocess
 import sys
+import threading
 import time
 from pathlib import Path
 
 import yaml
 
 HELM, KELD, DIRECTORY = sys.argv[1], sys.argv[2], Path(sys.argv[3])
-INTERNAL, CONTROLLER, EXTERNAL, HTTP, PROVIDER = map(int, sys.argv[4:])
+INTERNAL, CONTROLLER, EXTERNAL, HTTP, PROVIDER, QUORUM = map(int, sys.argv[4:])
 CHART = Path(__file__).parents[2] / "packaging/chart"
 TLS = DIRECTORY / "tls"
 TIMEOUT_SECONDS = 60
@@ -34,26 +37,32 @@ API_VERSIONS = struct.pack(">hhih", 18, 0, 1, -1)
 DESCRIBE_ACLS = struct.pack(">hhihbhbhhbb", 29, 1, 1, -1, 1, -1, 1, -1, -1, 1, 1)
 
 
-def template(values):
-    command = [HELM, "template", "trial", CHART, "--set", f"nodes=1,{values}"]
+def template(values, *flags):
+    command = [HELM, "template", "trial", CHART, "--set", f"nodes=1,{values}", *flags]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-def render(values):
-    done = template(values)
+def render(values, *flags):
+    done = template(values, *flags)
     assert done.returncode == 0, done.stderr
     return {found["kind"]: found for found in yaml.safe_load_all(done.stdout) if found}
 
 
-def localized(text, directory):
-    text = re.sub(r"[\w.-]+\.svc|0\.0\.0\.0", "127.0.0.1", text).replace("://:", "://127.0.0.1:")
-    ports = {"9092": INTERNAL, "9093": CONTROLLER, "9094": EXTERNAL, "9464": HTTP}
-    text = re.sub(r"(?<=:)(909[234]|9464)\b", lambda port: str(ports[port[0]]), text)
+def host(index):
+    return f"127.0.0.{index + 1}"
+
+
+def localized(text, directory, index):
+    text = re.sub(r"trial-keld-(\d)\.[\w.-]+\.svc", lambda pod: host(int(pod[1])), text)
+    text = re.sub(r"[\w.-]+\.svc|0\.0\.0\.0", host(index), text)
+    text = text.replace("://:", f"://{host(index)}:")
+    ports = {"9092": INTERNAL, "9093": CONTROLLER, "9094": EXTERNAL, "9097": QUORUM, "9464": HTTP}
+    text = re.sub(r"(?<=:)(909[2347]|9464)\b", lambda port: str(ports[port[0]]), text)
     return text.replace("/etc/kafka/tls", str(TLS)).replace("/var/lib/kafka/data", str(directory))
 
 
-def environment(container, directory):
-    variables = {"POD_NAME": "trial-keld-0", "POD_INDEX": "0"}
+def environment(container, directory, index):
+    variables = {"POD_NAME": f"trial-keld-{index}", "POD_INDEX": str(index)}
     for variable in container["env"]:
         reference = variable.get("valueFrom", {}).get("secretKeyRef")
         if reference:
@@ -62,7 +71,7 @@ def environment(container, directory):
                 variables[variable["name"]] = secret[reference["key"]]
         elif "value" in variable:
             value = re.sub(r"\$\((\w+)\)", lambda name: variables[name[1]], variable["value"])
-            variables[variable["name"]] = localized(value, directory)
+            variables[variable["name"]] = localized(value, directory, index)
     return variables
 
 
@@ -86,14 +95,14 @@ def answers(port, request, context=None):
             return False
 
 
-def status(path, context=None):
+def status(path, context=None, index=0):
     """The HTTP status of a GET, or None if there is no response."""
     if context:
         client = http.client.HTTPSConnection(
-            "127.0.0.1", HTTP, timeout=TIMEOUT_SECONDS, context=context
+            host(index), HTTP, timeout=TIMEOUT_SECONDS, context=context
         )
     else:
-        client = http.client.HTTPConnection("127.0.0.1", HTTP, timeout=TIMEOUT_SECONDS)
+        client = http.client.HTTPConnection(host(index), HTTP, timeout=TIMEOUT_SECONDS)
     with contextlib.closing(client):
         try:
             client.request("GET", path)
@@ -102,40 +111,107 @@ def status(path, context=None):
             return None
 
 
-def passes(probe):
-    """Whether a probe succeeds. The kubelet has no client certificate."""
-    request = probe["httpGet"]
-    return status(request["path"], tls(False) if request.get("scheme") == "HTTPS" else None) == 200
+class Pod:
+    """A node that runs as the StatefulSet and the ConfigMap in `objects` describe."""
+
+    def __init__(self, name, objects, index=0):
+        self.index = index
+        self.directory = DIRECTORY / f"{name}-{index}"
+        self.directory.mkdir(exist_ok=True)
+        for file, text in objects["ConfigMap"]["data"].items():
+            (self.directory / file).write_text(localized(text, self.directory, index))
+        self.container = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]
+        self.variables = environment(self.container, self.directory, index)
+        command = [KELD, "container", "--config", self.directory / "server.properties"]
+        self.process = subprocess.Popen(command, env=self.variables, stdout=sys.stderr)
+
+    def passes(self, probe):
+        """Whether a probe succeeds. The kubelet has no client certificate."""
+        request = self.container[probe]["httpGet"]
+        context = tls(False) if request.get("scheme") == "HTTPS" else None
+        return status(request["path"], context, self.index) == 200
+
+    def wait_until_ready(self):
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while not self.passes("readinessProbe"):
+            assert self.process.poll() is None, f"{self.directory.name}: stopped"
+            assert time.monotonic() < deadline, f"{self.directory.name}: not ready"
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self.process.wait(0.05)
+        assert self.passes("startupProbe") and self.passes("livenessProbe")
+
+    def keld(self, *words, stdin=""):
+        """Runs `keld` as `kubectl exec` would."""
+        command = [KELD, *words, "--command-config", self.directory / "client.properties"]
+        return subprocess.check_output(
+            command, env=self.variables, input=stdin, text=True, timeout=TIMEOUT_SECONDS
+        )
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait(TIMEOUT_SECONDS) == 0
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
 
 
 @contextlib.contextmanager
 def node(name, values):
-    """Starts a node, and yields a function that runs `keld` as `kubectl exec` would."""
-    objects = render(values)
-    directory = DIRECTORY / name
-    directory.mkdir()
-    for file, text in objects["ConfigMap"]["data"].items():
-        (directory / file).write_text(localized(text, directory))
-    container = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]
-    variables = environment(container, directory)
+    """Starts a single node, and yields its `Pod.keld`."""
+    pod = Pod(name, render(values))
+    try:
+        pod.wait_until_ready()
+        pod.keld("topic", "list")
+        yield pod.keld
+    finally:
+        pod.kill()
 
-    def keld(*words):
-        command = [KELD, *words, "--command-config", directory / "client.properties"]
-        return subprocess.check_output(command, env=variables, text=True, timeout=TIMEOUT_SECONDS)
 
-    command = [KELD, "container", "--config", directory / "server.properties"]
-    with subprocess.Popen(command, env=variables, stdout=sys.stderr) as process:
-        try:
-            deadline = time.monotonic() + TIMEOUT_SECONDS
-            while not passes(container["readinessProbe"]):
-                assert process.poll() is None and time.monotonic() < deadline, f"{name}: not ready"
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    process.wait(0.05)
-            assert passes(container["startupProbe"]) and passes(container["livenessProbe"])
-            keld("topic", "list")
-            yield keld
-        finally:
-            process.kill()
+@contextlib.contextmanager
+def api_server(config_map):
+    """Answers the chart's lookups, and yields the flags that make Helm ask it."""
+    secrets = {"apiVersion": "v1", "kind": "SecretList", "items": []}
+    paths = {
+        "/version": {"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
+        "/api": {"kind": "APIVersions", "versions": ["v1"]},
+        "/apis": {"kind": "APIGroupList", "groups": []},
+        "/api/v1/namespaces/default/secrets": secrets,
+        "/api/v1/namespaces/default/configmaps/trial-keld": config_map,
+    }
+    for version, kinds in [
+        ("v1", ["ConfigMap", "Secret", "Service"]),
+        ("apps/v1", ["StatefulSet"]),
+        ("policy/v1", ["PodDisruptionBudget"]),
+    ]:
+        group = version.rpartition("/")[0]
+        if group:
+            versions = [{"groupVersion": version, "version": "v1"}]
+            paths["/apis"]["groups"].append({"name": group, "versions": versions})
+        resources = [{"name": f"{it.lower()}s", "kind": it, "namespaced": True} for it in kinds]
+        listing = {"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+        paths[f"/apis/{version}" if group else "/api/v1"] = listing
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            found = paths.get(self.path.partition("?")[0])
+            self.send_response(200 if found else 404)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(found).encode() if found else b"")
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Handler) as server:
+        cluster = {"server": f"http://127.0.0.1:{server.server_port}"}
+        config = {
+            "clusters": [{"name": "it", "cluster": cluster}],
+            "contexts": [{"name": "it", "context": {"cluster": "it"}}],
+            "current-context": "it",
+        }
+        (DIRECTORY / "kubeconfig").write_text(json.dumps(config))
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        flags = ["--dry-run=server", "--disable-openapi-validation", "--namespace=default"]
+        yield [*flags, "--kubeconfig", DIRECTORY / "kubeconfig"]
+        server.shutdown()
 
 
 def create_certificates():
@@ -152,6 +228,48 @@ def passwords_close_every_port():
         for port in (INTERNAL, CONTROLLER):
             assert answers(port, API_VERSIONS) and not answers(port, DESCRIBE_ACLS), port
         assert status("/metrics") == 401
+
+
+def an_installation_closes_the_controller_port_and_an_upgrade_keeps_it():
+    values = "users.secret=people"
+    opened = render(f"{values},users.authenticateControllers=false")
+    closed = render(f"{values},users.authenticateControllers=true")
+    assert render(values) == opened != closed
+    with api_server(None) as flags:
+        assert render(values, *flags) == closed
+    for running in (opened, closed):
+        with api_server(running["ConfigMap"]) as flags:
+            assert render(values, "--is-upgrade", *flags) == running
+
+
+def rolling_restarts_close_the_controller_port():
+    values = "nodes=3,users.secret=people,users.controllerMigrationStep="
+    objects = render(f"{values}0")
+    pods = [Pod("rolling", objects, index) for index in range(3)]
+    try:
+        for pod in pods:
+            pod.wait_until_ready()
+        pods[0].keld("topic", "create", "restarts", "-p", "1")
+        assert answers(CONTROLLER, DESCRIBE_ACLS)
+
+        written = []
+        for step in (1, 2, 3):
+            objects = render(f"{values}{step}")
+            for index in (2, 1, 0):
+                pods[index].stop()
+                pods[index] = Pod("rolling", objects, index)
+                pods[index].wait_until_ready()
+                written.append(f"step {step}, pod {index}")
+                pods[index].keld("produce", "restarts", stdin=written[-1])
+
+        assert pods[0].keld("consume", "restarts", "-o", "beginning", "-e").splitlines() == written
+        assert answers(QUORUM, API_VERSIONS) and not answers(QUORUM, DESCRIBE_ACLS)
+        with socket.socket() as probe:
+            assert probe.connect_ex((host(0), CONTROLLER)) != 0
+        assert "WARNING" not in template(f"{values}3").stdout
+    finally:
+        for pod in pods:
+            pod.kill()
 
 
 def certificates_close_every_port():
@@ -211,6 +329,7 @@ def a_value_without_its_effect_is_reported():
         ("console.https=true", "needs tls.secret"),
         ("tls.secret=t,tls.clientAuthWithUsers=true", "needs tls.secret, and tls.clientAuth"),
         ("users.authenticateControllers=true", "needs users.secret"),
+        ("users.controllerMigrationStep=1", "needs users.secret"),
     ]:
         done = template(values)
         assert text in done.stdout + done.stderr, values
@@ -218,6 +337,8 @@ def a_value_without_its_effect_is_reported():
 
 the_network_policy_keeps_other_pods_from_the_controllers()
 a_value_without_its_effect_is_reported()
+an_installation_closes_the_controller_port_and_an_upgrade_keeps_it()
+rolling_restarts_close_the_controller_port()
 create_certificates()
 passwords_close_every_port()
 certificates_close_every_port()

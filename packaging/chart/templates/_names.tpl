@@ -29,9 +29,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- define "keld.voters" -}}
 {{- $name := include "keld.name" . -}}
 {{- $domain := include "keld.domain" . -}}
+{{- $port := include "keld.controllerPort" (include "keld.controllerListeners" .) -}}
 {{- range $index := until (int .Values.nodes) -}}
 {{- if $index }},{{ end -}}
-{{ $index }}@{{ $name }}-{{ $index }}.{{ $domain }}:9093
+{{ $index }}@{{ $name }}-{{ $index }}.{{ $domain }}:{{ $port }}
 {{- end -}}
 {{- end -}}
 
@@ -70,15 +71,58 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
-{{- /* The security protocol of the controller listener. */ -}}
+{{- /*
+Not empty if port 9093 requires the nodes' password. A running cluster cannot change that in one
+rolling restart, so by default only `helm install` turns it on, and an upgrade keeps what it finds.
+A lookup is empty in `helm template`, which cannot tell a new cluster from a running one.
+*/ -}}
+{{- define "keld.authenticatesControllers" -}}
+{{- if kindIs "bool" .Values.users.authenticateControllers -}}
+{{- if .Values.users.authenticateControllers }}true{{ end -}}
+{{- else if and .Values.users.secret (not .Values.users.controllerMigrationStep) -}}
+{{- $found := lookup "v1" "ConfigMap" .Release.Namespace (include "keld.name" .) -}}
+{{- if $found -}}
+{{- if contains "CONTROLLER:SASL_PLAINTEXT" (dig "data" "server.properties" "" $found) }}true{{ end -}}
+{{- else if .Release.IsInstall -}}
+{{- if lookup "v1" "Secret" .Release.Namespace "" }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The security protocol of port 9093. */ -}}
 {{- define "keld.controllerProtocol" -}}
 {{- if .Values.tls.secret -}}
 SSL
-{{- else if .Values.users.authenticateControllers -}}
+{{- else if include "keld.authenticatesControllers" . -}}
 {{- $_ := required "users.authenticateControllers needs users.secret" .Values.users.secret -}}
 SASL_PLAINTEXT
 {{- else -}}
 PLAINTEXT
+{{- end -}}
+{{- end -}}
+
+{{- /*
+The controller listeners in each step of the migration to the authenticated listener QUORUM. Nodes
+connect to the first, and a node can reach every node that is one step ahead or behind.
+*/ -}}
+{{- define "keld.controllerListeners" -}}
+{{- $step := int .Values.users.controllerMigrationStep -}}
+{{- if and $step (or (not .Values.users.secret) .Values.tls.secret .Values.users.authenticateControllers) -}}
+{{- fail "users.controllerMigrationStep needs users.secret, and neither tls.secret nor users.authenticateControllers" -}}
+{{- end -}}
+{{- index (list "CONTROLLER" "CONTROLLER,QUORUM" "QUORUM,CONTROLLER" "QUORUM") $step -}}
+{{- end -}}
+
+{{- define "keld.controllerPort" -}}
+{{- if hasPrefix "QUORUM" . }}9097{{ else }}9093{{ end -}}
+{{- end -}}
+
+{{- /* The controller listener that requires the nodes' password, if there is one. */ -}}
+{{- define "keld.passwordListener" -}}
+{{- if .Values.users.controllerMigrationStep -}}
+QUORUM
+{{- else if eq (include "keld.controllerProtocol" .) "SASL_PLAINTEXT" -}}
+CONTROLLER
 {{- end -}}
 {{- end -}}
 
@@ -108,9 +152,9 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 {{- $inSync := max 1 (sub $copies 1) | int -}}
 {{- $internal := include "keld.protocol" (dict "values" .Values "own" .Values.listeners.internal.protocol) -}}
 {{- $external := include "keld.protocol" (dict "values" .Values "own" .Values.listeners.external.protocol) -}}
-listener.security.protocol.map=INTERNAL:{{ $internal }},CONTROLLER:{{ include "keld.controllerProtocol" . }},EXTERNAL:{{ $external }}
+listener.security.protocol.map=INTERNAL:{{ $internal }},CONTROLLER:{{ include "keld.controllerProtocol" . }},EXTERNAL:{{ $external }}{{ if .Values.users.controllerMigrationStep }},QUORUM:SASL_PLAINTEXT{{ end }}
 inter.broker.listener.name=INTERNAL
-controller.listener.names=CONTROLLER
+controller.listener.names={{ include "keld.controllerListeners" . }}
 controller.quorum.voters={{ include "keld.voters" . }}
 log.dirs=/var/lib/kafka/data/records
 {{- $https := (default dict .Values.console).https }}
@@ -160,9 +204,9 @@ sasl.enabled.mechanisms=SCRAM-SHA-512
 sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512
 {{- end }}
 {{- /* SCRAM would need the metadata that the quorum is about to create. */}}
-{{- if eq (include "keld.controllerProtocol" .) "SASL_PLAINTEXT" }}
+{{- with include "keld.passwordListener" . }}
 sasl.mechanism.controller.protocol=PLAIN
-listener.name.controller.sasl.enabled.mechanisms=PLAIN
+listener.name.{{ lower . }}.sasl.enabled.mechanisms=PLAIN
 {{- end }}
 {{- range $name, $value := .Values.config }}
 {{ $name }}={{ include "keld.option" $value }}

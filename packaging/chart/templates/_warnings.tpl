@@ -18,8 +18,8 @@ WARNING: the {{ $name }} listener asks for no password, because its protocol is 
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if and .Values.users.secret (eq (include "keld.controllerProtocol" .) "PLAINTEXT") }}
-WARNING: the controller port 9093 has no authentication, so any pod that reaches it can change the cluster. Set networkPolicy.enabled=true, and on a new cluster also users.authenticateControllers=true or tls.secret.
+{{- if and .Values.users.secret (eq (include "keld.controllerProtocol" .) "PLAINTEXT") (lt (int .Values.users.controllerMigrationStep) 3) }}
+WARNING: the controller port 9093 has no authentication, so any pod that reaches it can change the cluster. On a new cluster, set users.authenticateControllers=true. On a running one, upgrade with users.controllerMigrationStep={{ add1 (int .Values.users.controllerMigrationStep) }} once all pods are updated and ready; step 3 closes the port.
 {{- end }}
 {{- if and .Values.tls.secret (not (default dict .Values.console).https) (not (hasKey .Values.config "keld.http.listeners")) }}
 WARNING: the console and the REST proxy on port 9464 are not encrypted. Set console.https=true.

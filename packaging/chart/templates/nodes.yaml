@@ -3,6 +3,7 @@
 {{- $external := .Values.listeners.external -}}
 {{- $port := int .Values.listeners.internal.port -}}
 {{- $https := (default dict .Values.console).https -}}
+{{- $controllerListeners := splitList "," (include "keld.controllerListeners" .) -}}
 {{- $sets := list (dict "name" $name "roles" "broker,controller" "prefix" "" "replicas" (int .Values.nodes)) -}}
 {{- if .Values.brokers -}}
 {{- $brokers := dict "name" (printf "%s-broker" $name) "roles" "broker" "prefix" "10" "replicas" (int .Values.brokers) -}}
@@ -93,7 +94,7 @@ spec:
             - name: KAFKA_PROCESS_ROLES
               value: {{ $set.roles | quote }}
             - name: KAFKA_LISTENERS
-              value: "INTERNAL://:{{ $port }}{{ if not $set.prefix }},CONTROLLER://:9093{{ end }}{{ if $external.enabled }},EXTERNAL://:9094{{ end }}"
+              value: "INTERNAL://:{{ $port }}{{ if not $set.prefix }}{{ range $controllerListeners }},{{ . }}://:{{ include "keld.controllerPort" . }}{{ end }}{{ end }}{{ if $external.enabled }},EXTERNAL://:9094{{ end }}"
             - name: KAFKA_ADVERTISED_LISTENERS
               value: "INTERNAL://$(POD_NAME).{{ include "keld.domain" $top }}:{{ $port }}{{ if $external.enabled }},EXTERNAL://{{ include "keld.external" (dict "external" $external "set" $set) }}{{ end }}"
             {{- with $top.Values.users.secret }}
@@ -104,9 +105,9 @@ spec:
                 secretKeyRef:
                   name: {{ . }}
                   key: node-password
-            {{- if eq (include "keld.controllerProtocol" $top) "SASL_PLAINTEXT" }}
+            {{- with include "keld.passwordListener" $top }}
             # Only nodes get an account at the controllers.
-            - name: KAFKA_LISTENER_NAME_CONTROLLER_PLAIN_SASL_JAAS_CONFIG
+            - name: KAFKA_LISTENER_NAME_{{ . }}_PLAIN_SASL_JAAS_CONFIG
               value: >-
                 org.apache.kafka.common.security.plain.PlainLoginModule required username="node"
                 password="$(KAFKA_INTER_BROKER_PASSWORD)" user_node="$(KAFKA_INTER_BROKER_PASSWORD)";
@@ -152,8 +153,10 @@ spec:
             - name: kafka
               containerPort: {{ $port }}
             {{- if not $set.prefix }}
-            - name: controller
-              containerPort: 9093
+            {{- range $controllerListeners }}
+            - name: {{ lower . }}
+              containerPort: {{ include "keld.controllerPort" . }}
+            {{- end }}
             {{- end }}
             {{- if $external.enabled }}
             - name: external

@@ -13,7 +13,7 @@ fn each_security_value_has_the_effect_that_its_name_promises() {
     let output = Command::new(setup::chart_python().expect("Python"))
         .arg(setup::tests_directory().join("python/chart_security.py"))
         .args([helm, setup::keld_binary().expect("the binary"), directory.path().to_owned()])
-        .args([(); 5].map(|()| free_port().expect("a port").to_string()))
+        .args([(); 6].map(|()| free_port().expect("a port").to_string()))
         .output()
         .expect("Python runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
