@@ -1,4 +1,4 @@
-//! Runs every `keld` command and every HTTP route as four callers, and compares the outcomes with
+//! Runs every `keld` command, Kafka script and HTTP route as four callers, and compares the outcomes with
 //! `tests/access/callers.txt`, which describes the format. A command or route without a row fails.
 
 use super::node::{HttpNode, SECRET, send};
@@ -115,6 +115,19 @@ fn commands() -> BTreeSet<String> {
     all.iter().filter(|name| !is_parent(name)).map(|name| (*name).to_owned()).collect()
 }
 
+/// The scripts of Kafka that `keld --help` lists.
+fn scripts() -> BTreeSet<String> {
+    let mut command = Command::new(setup::keld_binary().expect("the binary"));
+    let help = command.arg("--help").output().expect("it runs").stdout;
+    let all: BTreeSet<_> = String::from_utf8_lossy(&help)
+        .split([' ', ',', '\n'])
+        .filter(|word| word.starts_with("kafka-"))
+        .map(|name| format!("keld {name}"))
+        .collect();
+    assert!(all.len() > 30, "the help has another layout");
+    all
+}
+
 fn write_files<'a>(node: &HttpNode, files: impl Iterator<Item = &'a str>) {
     node.secured.file("anonymous.properties", "");
     for user in ["admin", "stranger", "tenant", "operator"] {
@@ -185,7 +198,7 @@ fn every_command_and_route_treats_each_caller_as_the_table_says() {
     }
 
     let routes = matrix.routes.keys().map(|name| format!("route {name}"));
-    for name in commands().into_iter().chain(routes) {
+    for name in commands().into_iter().chain(scripts()).chain(routes) {
         let prefix = format!("{name} ");
         if !rows.iter().any(|(_, action)| *action == name || action.starts_with(&prefix)) {
             problems.push(format!("{name} has no row"));
