@@ -4,6 +4,7 @@ mod caller_matrix;
 mod callers;
 mod capped_node;
 mod connection_limits;
+mod list_bounds;
 mod node;
 mod route_permissions;
 

@@ -1,10 +1,8 @@
 //! Large and repetitive requests against a node whose memory and file descriptors are capped.
 
-use super::node::{READ_TIMEOUT, send};
+use super::node::{READ_TIMEOUT, free_address, send};
 use crate::slow_consumers::create;
-use keld_testkit::{
-    Broker, Connection, NodeOptions, TestNode, ask, ask_at, eventually, free_port, setup,
-};
+use keld_testkit::{Broker, Connection, NodeOptions, TestNode, ask, ask_at, eventually, setup};
 use keld_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use keld_wire::messages::describe_producers_request::TopicRequest;
 use keld_wire::messages::offset_commit_request::{
@@ -12,17 +10,22 @@ use keld_wire::messages::offset_commit_request::{
 };
 use keld_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic};
 use keld_wire::{Rpc, Str, messages as wire};
+use serde_json::json;
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command};
+use std::time::Duration;
 
 /// Caps the descriptors at 256 and the writable memory at 1 GiB, which includes untouched stacks
 /// and the allocator's reserve.
 const CAPS: &str = "ulimit -n 256 && ulimit -d 1048576 && exec \"$@\"";
 
 /// How far the resident memory may grow. Unbounded, each kind of request here takes more.
-const GROWTH_BYTES_MAX: u64 = 112 << 20;
+pub(super) const GROWTH_BYTES_MAX: u64 = 112 << 20;
+
+/// The descriptors that a node with `max.connections=48` may use, of its 256.
+const DESCRIPTORS_USED_MAX: usize = 200;
 
 const REQUEST_MEMORY: &str = "8388608";
 const BODY_BYTES: usize = 3 << 20;
@@ -31,7 +34,7 @@ const MENTIONS: usize = 50_000;
 /// The first mention of an item and 16 repeats.
 const ANSWERED_MENTIONS: usize = 17;
 
-struct CappedNode {
+pub(super) struct CappedNode {
     process: Child,
     files: TestNode,
     http: String,
@@ -39,9 +42,8 @@ struct CappedNode {
 }
 
 impl CappedNode {
-    fn start() -> Self {
-        let [http, registry] =
-            [(); 2].map(|()| format!("127.0.0.1:{}", free_port().expect("a port")));
+    pub(super) fn start(more: &[(&str, &str)]) -> Self {
+        let [http, registry] = [(); 2].map(|()| free_address());
         let options = NodeOptions::default()
             .with("node.id", "1")
             .with("queued.max.request.bytes", REQUEST_MEMORY)
@@ -50,6 +52,7 @@ impl CappedNode {
             .with("keld.receive.timeout.ms", "600000")
             .with("keld.http.listeners", &http)
             .with("keld.registry.listeners", &format!("http://{registry}"));
+        let options = more.iter().fold(options, |all, &(name, value)| all.with(name, value));
         let files = TestNode::formatted(Broker::Keld, options).expect("a node");
 
         let log = File::create(files.directory().join("capped.txt")).expect("a file");
@@ -74,7 +77,15 @@ impl CappedNode {
         fs::read_to_string(self.files.directory().join("capped.txt")).expect("the log")
     }
 
-    fn peak_bytes(&self) -> u64 {
+    pub(super) fn bootstrap(&self) -> String {
+        self.files.bootstrap()
+    }
+
+    fn descriptors(&self) -> usize {
+        fs::read_dir(format!("/proc/{}/fd", self.process.id())).expect("its descriptors").count()
+    }
+
+    pub(super) fn peak_bytes(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id()));
         let status = status.expect("its status");
         let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("its peak");
@@ -95,7 +106,7 @@ impl Drop for CappedNode {
 
 #[test]
 fn requests_stay_within_the_memory_and_descriptors_of_a_node() {
-    let node = CappedNode::start();
+    let node = CappedNode::start(&[]);
     let topic = Str::from(create(&node.files));
     commit_an_offset(&node, &topic);
     let before = node.peak_bytes();
@@ -109,6 +120,50 @@ fn requests_stay_within_the_memory_and_descriptors_of_a_node() {
     let _idle: Vec<_> = (0..400).map(|_| TcpStream::connect(&node.http).expect("open")).collect();
     assert_eq!(send(&node.http, "GET", "/health/live", None, "").status, 200);
     Connection::open(&node.files.bootstrap()).and_then(|mut it| it.answers()).expect("served");
+}
+
+#[test]
+fn idle_connections_to_any_listener_leave_descriptors_for_the_others() {
+    let [connect, http_source, otlp_source] = [(); 3].map(|()| free_address());
+    let node = CappedNode::start(&[
+        ("max.connections", "48"),
+        ("keld.pipes.enable", "true"),
+        ("keld.connect.listeners", &connect),
+    ]);
+    eventually("the Connect API listens", || TcpStream::connect(&connect));
+    for (class, address) in [("HttpSource", &http_source), ("OtlpSource", &otlp_source)] {
+        let config = json!({ "connector.class": class, "source.listen": address, "to": "logs" });
+        let path = format!("/connectors/{class}/config");
+        let response = send(&connect, "PUT", &path, None, &config.to_string());
+        assert_eq!(response.status, 201, "{response:?}");
+        eventually("the source listens", || TcpStream::connect(address));
+    }
+
+    let open_kafka = || {
+        let mut connection = Connection::open(&node.bootstrap()).expect("connected");
+        connection.answers().expect("served");
+        connection
+    };
+    for address in [&node.http, &node.registry, &connect, &http_source, &otlp_source] {
+        let _idle: Vec<_> = (0..300).map(|_| TcpStream::connect(address).expect("open")).collect();
+        assert!(send(address, "GET", "/", None, "").status < 500, "{address}");
+        assert!(node.descriptors() < DESCRIPTORS_USED_MAX, "{address}");
+        open_kafka();
+    }
+
+    // At its limit a Kafka listener stops accepting, so connecting times out.
+    for address in [node.bootstrap(), node.files.controller()] {
+        let mut client = open_kafka();
+        let socket = address.parse().expect("an IP address and a port");
+        let open = |_| TcpStream::connect_timeout(&socket, Duration::from_millis(500)).ok();
+        let idle: Vec<_> = (0..300).map_while(open).collect();
+        assert_eq!(send(&node.http, "GET", "/health/live", None, "").status, 200);
+        assert!(node.descriptors() < DESCRIPTORS_USED_MAX, "{address}");
+        client.answers().expect("still served");
+
+        drop(idle);
+        open_kafka();
+    }
 }
 
 /// Commits an offset with nearly the largest metadata for the group `readers`.

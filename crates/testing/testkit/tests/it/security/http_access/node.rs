@@ -57,7 +57,7 @@ impl Response {
     }
 }
 
-fn free_address() -> String {
+pub(super) fn free_address() -> String {
     format!("127.0.0.1:{}", free_port().expect("a port"))
 }
 
