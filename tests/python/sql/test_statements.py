@@ -64,6 +64,23 @@ class Statements(unittest.TestCase):
         self.assertIn("need the result of -> directly", error(f"select jsonb_typeof(s) from {inner}"))
         self.assertEqual(rows(f"select jsonb_typeof(p), jsonb_array_length(a) from {inner}"), [("string", 2)])
 
+    def test_a_column_that_holds_json_is_compared_as_jsonb(self):
+        create("held", [{"s": "123", "t": 5, "u": 10, "v": 5.0}])
+        columns = "_value->'s' s, _value->'t' t, _value->'u' u, _value->'v' v, jsonb_extract_path(_value, 't') p"
+        output(f"create view holding as select {columns} from held")
+        for condition, expected in [
+            ("""s = '"123"'::jsonb""", True),
+            ("s = '123'::jsonb", False),
+            ("t < '10'::jsonb", True),
+            ("p < '10'::jsonb", True),
+            ("t in ('1'::jsonb, '5.0'::jsonb)", True),
+            ("t < u and t = v and s < t", True),
+        ]:
+            self.assertEqual(rows(f"select {condition} as c from holding"), [(expected,)], condition)
+        self.assertEqual(rows("select count(*) from holding a join holding b on a.t = b.v"), [(1,)])
+        self.assertIn("needs the result of -> directly", error("select s = 'null'::jsonb from holding"))
+        output("drop view holding")
+
     def test_jsonb_operators_and_functions(self):
         create("documents", [{"id": 1, "none": None, "o": {"a": [1, "x", {"b": 2.0}]}}])
         for expression, expected in [

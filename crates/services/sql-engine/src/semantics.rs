@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
@@ -46,8 +46,10 @@ pub enum Semantics {
     /// DataFusion's rules, corrected to match PostgreSQL's.
     V2,
     /// Like `V2`, and `FLOAT` is double precision, and `'{a,b}'` is an array in a cast or a JSON path.
-    #[default]
     V3,
+    /// Like `V3`, and a column is compared with JSON by the rules of `jsonb`.
+    #[default]
+    V4,
 }
 
 /// Replaces one node of an expression, whose operands are already corrected.
@@ -99,7 +101,7 @@ impl AnalyzerRule for Corrections {
 
     fn analyze(&self, plan: LogicalPlan, _config: &ConfigOptions) -> Result<LogicalPlan> {
         let corrected = plan.transform_up_with_subqueries(|node| {
-            correct_expressions(node)?
+            correct_expressions(node, CORRECTIONS)?
                 .transform_data(subqueries::correct)?
                 .transform_data(set_operations::correct)
         });
@@ -107,12 +109,28 @@ impl AnalyzerRule for Corrections {
     }
 }
 
-fn correct_expressions(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+/// Applies the rule of [`Semantics::V4`] that needs the types of columns.
+pub(crate) fn compare_json_columns(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let is_union = |field: &FieldRef| matches!(field.data_type(), DataType::Union(..));
+    let corrected = plan.transform_up_with_subqueries(|node| {
+        if node.inputs().iter().any(|input| input.schema().fields().iter().any(is_union)) {
+            correct_expressions(node, &[json::compare_columns])
+        } else {
+            Ok(Transformed::no(node))
+        }
+    });
+    Ok(corrected?.data)
+}
+
+fn correct_expressions(
+    node: LogicalPlan,
+    corrections: &[Correction],
+) -> Result<Transformed<LogicalPlan>> {
     let (schema, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
     let correct_root = |root: Expr| {
         let name = names.save(&root);
         let corrected = root.transform_up(|expr| {
-            CORRECTIONS.iter().try_fold(Transformed::no(expr), |expr, correction| {
+            corrections.iter().try_fold(Transformed::no(expr), |expr, correction| {
                 Ok(correction(&expr.data, &schema)?.map_or(expr, Transformed::yes))
             })
         });

@@ -127,7 +127,7 @@ impl Session {
             }
             let planner = match query.semantics {
                 Semantics::V1 => self.engine.context()?,
-                Semantics::V2 | Semantics::V3 => {
+                Semantics::V2 | Semantics::V3 | Semantics::V4 => {
                     semantics::syntax::rewrite(&mut syntax, query.semantics);
                     self.topics.clone()
                 }
@@ -159,8 +159,11 @@ impl Session {
             // An idle session must not keep the statement's connections open.
             database.register_schema(SCHEMA, Arc::new(MemorySchemaProvider::new()))?;
         }
-        let plan = semantics::lateral::unnest_left_side(plan?)?;
+        let mut plan = semantics::lateral::unnest_left_side(plan?)?;
         expansion::check_plan(&plan)?;
+        if query.semantics == Semantics::V4 && !query.is_catalog {
+            plan = semantics::compare_json_columns(plan)?;
+        }
         numerals::warn(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
         read_only.with_allow_statements(false).verify_plan(&plan)?;

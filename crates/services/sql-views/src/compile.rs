@@ -39,8 +39,8 @@ mod time_roles;
 /// The first word of a layout, with the semantics of such views. New views get the last one. Add a
 /// version when the result of an expression, or the format of the state or of the repartition
 /// topics, changes.
-const VERSIONS: [(&str, Semantics); 3] =
-    [("v1", Semantics::V1), ("v2", Semantics::V2), ("v3", Semantics::V3)];
+const VERSIONS: [(&str, Semantics); 4] =
+    [("v1", Semantics::V1), ("v2", Semantics::V2), ("v3", Semantics::V3), ("v4", Semantics::V4)];
 
 /// The version in the layout of `view`, or the newest if it has none or an unknown one.
 pub(crate) fn version(view: &View) -> (&'static str, Semantics) {

@@ -1,6 +1,6 @@
 //! PostgreSQL's `jsonb` operators and functions, on JSON text.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use datafusion::arrow::array::{
     ArrayRef, AsArray as _, BooleanArray, Int64Array, ListBuilder, StringArray, StringBuilder,
@@ -16,7 +16,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 use serde_json::Value;
 
 use super::calls::{call, expressions};
-use super::{array_literals, json_order, type_of};
+use super::{array_literals, constant_text, convert_compared, json_order, type_of};
 use crate::ErrorKind;
 
 /// The functions that return a row per item, without `json_` or `jsonb_`. Their implementations
@@ -26,6 +26,14 @@ const SET_FUNCTIONS: [&str; 3] = ["array_elements", "array_elements_text", "obje
 /// The values of one argument.
 type Documents = Vec<Option<Value>>;
 
+/// Returns text that compares as its argument does in PostgreSQL.
+static SORT_KEY: LazyLock<ScalarUDF> = LazyLock::new(|| {
+    function("jsonb_sort_key", 1, DataType::Utf8, |values| {
+        let keys = values[0].iter().map(|it| it.as_ref().map(json_order::sort_key));
+        Ok(Arc::new(keys.collect::<StringArray>()))
+    })
+});
+
 pub(super) fn functions() -> Vec<ScalarUDF> {
     let list = || DataType::new_list(DataType::Utf8, true);
     vec![
@@ -33,10 +41,7 @@ pub(super) fn functions() -> Vec<ScalarUDF> {
             let names = values[0].iter().map(|it| it.as_ref().map(type_name));
             Ok(Arc::new(names.collect::<StringArray>()))
         }),
-        function("jsonb_sort_key", 1, DataType::Utf8, |values| {
-            let keys = values[0].iter().map(|it| it.as_ref().map(json_order::sort_key));
-            Ok(Arc::new(keys.collect::<StringArray>()))
-        }),
+        SORT_KEY.clone(),
         function("jsonb_array_length", 1, DataType::Int64, |values| {
             let length = |value: &Value| items(value).map(|it| it.len() as i64);
             let lengths = values[0].iter().map(|it| it.as_ref().map(length).transpose());
@@ -85,10 +90,10 @@ pub(super) fn rewrite(expr: &mut Expr) {
     }
 }
 
-/// Compares the result of `->` as `jsonb` if all other operands are JSON too.
-fn rewrite_comparison(expr: &mut Expr) {
+/// The operands of a comparison, or none.
+fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
     use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
-    let operands: Vec<&mut Expr> = match expr {
+    match expr {
         Expr::BinaryOp { left, op: Eq | NotEq | Lt | LtEq | Gt | GtEq, right }
         | Expr::IsDistinctFrom(left, right)
         | Expr::IsNotDistinctFrom(left, right) => vec![&mut **left, &mut **right],
@@ -98,17 +103,85 @@ fn rewrite_comparison(expr: &mut Expr) {
         Expr::InList { expr: tested, list, .. } => {
             std::iter::once(&mut **tested).chain(list.iter_mut()).collect()
         }
-        _ => return,
-    };
+        _ => Vec::new(),
+    }
+}
 
+fn use_sort_keys(operands: Vec<&mut Expr>) {
+    for operand in operands {
+        let text = json_text(operand);
+        *operand = call("jsonb_sort_key", [text]);
+    }
+}
+
+/// Compares the result of `->` as `jsonb` if all other operands are JSON too.
+fn rewrite_comparison(expr: &mut Expr) {
+    let operands = compared(expr);
     if operands.iter().any(|it| is_extraction(it))
         && operands.iter().all(|it| is_extraction(it) || is_json_cast(it))
     {
-        for operand in operands {
-            let text = json_text(operand);
-            *operand = call("jsonb_sort_key", [text]);
-        }
+        use_sort_keys(operands);
     }
+}
+
+/// Compares columns with a cast to `jsonb` as `jsonb`. The column of a materialized view is JSON
+/// text, and that of a subquery can also be the result of `->`.
+pub(super) fn rewrite_column_comparison(expr: &mut Expr) {
+    let operands = compared(expr);
+    if operands.iter().any(|it| is_json_cast(it))
+        && operands.iter().all(|it| is_column(it) || is_extraction(it) || is_json_cast(it))
+    {
+        use_sort_keys(operands);
+    }
+}
+
+fn is_column(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_column(inner),
+        other => matches!(other, Expr::Identifier(_) | Expr::CompoundIdentifier(_)),
+    }
+}
+
+/// Compares results of `->` with each other as `jsonb`, where the syntax did not show their type.
+pub(super) fn compare_columns(
+    expr: &logical::Expr,
+    schema: &DFSchema,
+) -> Result<Option<logical::Expr>> {
+    let is_union = |it: &DataType| matches!(it, DataType::Union(..));
+    let operands: Vec<&logical::Expr> = match expr {
+        logical::Expr::BinaryExpr(it) => vec![&*it.left, &*it.right],
+        logical::Expr::Between(it) => vec![&*it.expr, &*it.low, &*it.high],
+        logical::Expr::InList(it) => std::iter::once(&*it.expr).chain(&it.list).collect(),
+        _ => return Ok(None),
+    };
+    let sort_key_arguments: Vec<&logical::Expr> =
+        operands.into_iter().filter_map(sort_key_argument).collect();
+
+    if sort_key_arguments.iter().any(|it| constant_text(it).is_some_and(|it| it.trim() == "null"))
+        && sort_key_arguments.iter().any(|it| is_union(&type_of(it, schema)))
+    {
+        return Err(needs_extraction("a comparison with JSON's null needs"));
+    }
+    convert_compared(expr, schema, |operand, _, all| {
+        all.iter().all(is_union).then(|| SORT_KEY.call(vec![json_union_to_text(operand.clone())]))
+    })
+}
+
+fn sort_key_argument(expr: &logical::Expr) -> Option<&logical::Expr> {
+    match expr {
+        logical::Expr::ScalarFunction(call) if call.name() == SORT_KEY.name() => call.args.first(),
+        _ => None,
+    }
+}
+
+fn needs_extraction(subject: &str) -> datafusion::error::DataFusionError {
+    ErrorKind::Unsupported
+        .error(format!(
+            "{subject} the result of -> directly: in a column or another expression, JSON's null \
+             and a missing field are the same"
+        ))
+        .with_hint("replace -> with jsonb_extract_path(json, 'name'), or use ->> with a cast")
+        .into()
 }
 
 /// Whether `expr` is the result of `->` or `#>`.
@@ -143,13 +216,7 @@ pub(super) fn correct(expr: &logical::Expr, schema: &DFSchema) -> Result<Option<
     }
 
     if matches!(name, "jsonb_typeof" | "jsonb_contains") {
-        let error = ErrorKind::Unsupported
-            .error(
-                "jsonb_typeof, @> and <@ need the result of -> directly: in a column or another \
-                 expression, JSON's null and a missing field are the same",
-            )
-            .with_hint("replace -> with jsonb_extract_path(json, 'name'), or use ->> with a cast");
-        return Err(error.into());
+        return Err(needs_extraction("jsonb_typeof, @> and <@ need"));
     }
 
     let mut corrected = original.clone();

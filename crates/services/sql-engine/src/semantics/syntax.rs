@@ -132,6 +132,9 @@ impl VisitorMut for Rewriter {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        if self.semantics == Semantics::V4 {
+            json::rewrite_column_comparison(expr);
+        }
         if self.semantics != Semantics::V2 {
             json::rewrite(expr);
             // DataFusion would cast the whole text to a list of one item.
