@@ -1,21 +1,34 @@
 """PostgreSQL clients have the identity and the ACLs of a cluster user."""
 
+import json
 import os
 import subprocess
 import unittest
 from pathlib import Path
 
 import psycopg
-from support import BOOTSTRAP, KELD, Server, create, eventually, topics
+from confluent_kafka import Producer
+from support import BOOTSTRAP, KELD, TIMEOUT_S, Server, create, eventually, topics
 
 LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="service" password="service-secret";'
 SERVICE = ["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=PLAIN", f"-Xsasl.jaas.config={LOGIN}"]
 
 
-def allow(operations, name, kind="-t"):
+def allow(operations, name, kind="-t", verb="add"):
     subprocess.run(
-        [KELD, "acl", "add", "anna", operations, kind, name, "-b", BOOTSTRAP], check=True, capture_output=True
+        [KELD, "acl", verb, "anna", operations, kind, name, "-b", BOOTSTRAP], check=True, capture_output=True
     )
+
+
+def store_as_anna(name, definition, headers=None):
+    """Writes a definition without a statement, and returns the name of the broker's error."""
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "anna"}
+    producer = Producer({"bootstrap.servers": os.environ["SASL_BOOTSTRAP"], "sasl.password": "anna-secret", **login})
+    errors = []
+    value = definition and json.dumps(definition)
+    producer.produce("_keld_sql", value, name, headers=headers, on_delivery=lambda error, _: errors.append(error))
+    assert producer.flush(TIMEOUT_S) == 0
+    return errors[0] and errors[0].name()
 
 
 class Access(unittest.TestCase):
@@ -69,6 +82,8 @@ class Access(unittest.TestCase):
         service.execute("wait for mine2")
         self.assertEqual(anna.execute("select n from mine2").fetchall(), [(1,)])
 
+        self.check_owners(service)
+
         # Each refused DROP leaves the definition as it was, until she has every permission.
         def definitions():
             return service.execute("select count(*) from _keld_sql").fetchall()
@@ -85,3 +100,35 @@ class Access(unittest.TestCase):
             self.assertEqual(definitions(), before)
             allow(operations, name, kind)
         anna.execute("drop stream salaries")
+
+    def check_owners(self, service):
+        def view(name):
+            cursor = service.cursor(row_factory=psycopg.rows.dict_row)
+            return next(it for it in cursor.execute("show views").fetchall() if it["name"] == name)
+
+        def stored(name):
+            query = "select _value from latest(_keld_sql) where _key = %s"
+            return json.loads(service.execute(query, [name]).fetchone()[0])
+
+        service.execute("wait for salaries")
+        self.assertEqual([view(name)["owner"] for name in ["mine2", "salaries"]], ["User:anna", "User:service"])
+
+        # The broker refuses the definitions that her statements could not have made.
+        own = stored("mine2")
+        other = stored("salaries")
+        denied = "TOPIC_AUTHORIZATION_FAILED"
+        for name, definition, expected in [
+            ("mine2", own | {"view": own["view"] | {"tables": other["view"]["tables"]}}, denied),
+            ("mine2", own | {"view": own["view"] | {"application": other["view"]["application"]}}, "INVALID_RECORD"),
+            ("salaries", other | {"view": other["view"] | {"is_dropped": True}}, denied),
+            ("salaries", None, denied),
+            ("payroll", {"topic": "open", "columns": [], "view": None}, denied),
+        ]:
+            self.assertEqual(store_as_anna(name, definition), expected, definition)
+        self.assertIsNone(store_as_anna("mine2", own, {"keld.writer.principal": "User:service"}))
+        self.assertEqual(view("mine2")["owner"], "User:anna")
+
+        allow("read", "open", verb="remove")
+        eventually("the view to stop", lambda: "owner User:anna lacks" in (view("mine2")["error"] or ""))
+        allow("read", "open")
+        eventually("the view to continue", lambda: view("mine2")["state"] == "running")

@@ -13,7 +13,7 @@ use keld_transport::timer;
 use tokio::sync::OnceCell;
 
 use crate::decode::SchemaCache;
-use crate::definitions::{self, Definition, Definitions, Entries};
+use crate::definitions::{self, Definition, Definitions, Entries, Owner};
 use crate::{ErrorKind, Result, Settings, SqlError};
 
 const TRANSACTION_POLL: Duration = Duration::from_millis(25);
@@ -163,6 +163,11 @@ impl StatementContext {
     /// left out.
     pub fn invalid_definitions(&self) -> impl Iterator<Item = (&String, &SqlError)> {
         self.definitions.get().into_iter().flat_map(|entries| &entries.invalid)
+    }
+
+    /// The owner of one of the [`definitions`](Self::definitions), if it has one.
+    pub fn owner(&self, name: &str) -> Option<&Owner> {
+        self.definitions.get()?.owners.get(name)
     }
 
     /// Fails if [`definitions`](Self::definitions) has left out the definition of `name`.

@@ -1,6 +1,7 @@
 //! Declared tables and views, stored in a compacted topic with one JSON record per name.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,9 @@ use keld_client::wire::messages::{MetadataRequest, MetadataResponse};
 use keld_client::{
     Client, ClientError, ErrorCode, NewTopic, Producer, ProducerConfig, ProducerRecord, TopicName,
 };
+use keld_record::{Header, Record};
 use keld_transport::timer;
+use keld_types::Principal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +73,17 @@ pub struct View {
     pub copies_values: bool,
 }
 
+/// The user who wrote a definition, from the headers that a Keld broker with an authorizer adds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Owner {
+    /// The principal, with its groups.
+    pub principal: Principal,
+    /// The user's address, for ACLs that name a host.
+    pub host: IpAddr,
+    /// Whether the user could change ACLs or act as a node, so that no ACL limits the view.
+    pub is_admin: bool,
+}
+
 /// The latest values of a compacted topic. An invalid one affects only its own key.
 #[derive(Debug)]
 pub struct Entries<T> {
@@ -77,6 +91,28 @@ pub struct Entries<T> {
     pub valid: BTreeMap<String, T>,
     /// The error of each value that cannot be parsed.
     pub invalid: BTreeMap<String, SqlError>,
+    /// The writer of each value, where the broker has recorded it.
+    pub owners: BTreeMap<String, Owner>,
+}
+
+impl Owner {
+    fn of(headers: &[Header]) -> Option<Self> {
+        let values = |name: &str| -> Vec<String> {
+            let name = format!("keld.writer.{name}");
+            let found = headers.iter().filter(|header| header.key[..] == *name.as_bytes());
+            let found = found.filter_map(|header| header.value.as_deref());
+            found.map(|value| String::from_utf8_lossy(value).into_owned()).collect()
+        };
+
+        let principal = values("principal").pop()?;
+        let (kind, name) = principal.split_once(':').unwrap_or(("User", principal.as_str()));
+        let host = values("host").pop().and_then(|host| host.parse::<IpAddr>().ok());
+        Some(Self {
+            principal: Principal::new(kind, name).in_groups(values("group")),
+            host: host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+            is_admin: values("admin") == ["true"],
+        })
+    }
 }
 
 impl Definition {
@@ -102,7 +138,14 @@ pub async fn write(
     name: &str,
     definition: Option<&Definition>,
 ) -> Result<()> {
-    write_entry(context, TOPIC, name, definition).await
+    let written = write_entry(context, TOPIC, name, definition).await;
+    written.map_err(|error| match error.kind {
+        ErrorKind::Denied => error.with_hint(format!(
+            "a definition needs Write on topic {TOPIC}. A stream or a materialized view also needs \
+             Write on topic {name}, and another definition Read on that topic if it exists"
+        )),
+        _ => error,
+    })
 }
 
 /// Reads the latest JSON value of each wanted key in a small compacted topic, which need not exist.
@@ -115,21 +158,25 @@ pub async fn read_keys<T: DeserializeOwned>(
         Err(error) if error.kind == ErrorKind::UnknownTable => Vec::new(),
         snapshot => snapshot?.ranges,
     };
-    let mut latest: BTreeMap<String, Option<Bytes>> = BTreeMap::new();
+    let mut latest: BTreeMap<String, Record> = BTreeMap::new();
     for range in ranges {
         let mut reader = RangeReader::new(context.client(), range);
         while let Some(records) = reader.next().await? {
             for record in records {
-                let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
+                let key =
+                    String::from_utf8_lossy(record.key.as_deref().unwrap_or_default()).into_owned();
                 if is_wanted(&key) {
-                    latest.insert(key, record.value);
+                    latest.insert(key, record);
                 }
             }
         }
     }
 
-    let mut entries = Entries { valid: BTreeMap::new(), invalid: BTreeMap::new() };
-    for (key, value) in latest.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+    let mut entries =
+        Entries { valid: BTreeMap::new(), invalid: BTreeMap::new(), owners: BTreeMap::new() };
+    for (key, record) in latest {
+        let Some(value) = record.value else { continue };
+        entries.owners.extend(Owner::of(&record.headers).map(|owner| (key.clone(), owner)));
         match serde_json::from_slice(&value) {
             Ok(parsed) => drop(entries.valid.insert(key, parsed)),
             Err(error) => {

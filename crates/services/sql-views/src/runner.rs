@@ -13,8 +13,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::statements::APPLICATION_PREFIX;
+use owner_acls::OwnerAcls;
 use view_task::{StopReason, ViewTask};
 
+mod owner_acls;
 mod view_task;
 
 /// How long one Fetch request waits for a new definition.
@@ -41,6 +43,9 @@ pub struct Runner {
     engine: Engine,
     client: Client,
     settings: RunnerSettings,
+    /// The connections on which all views check their topics and write their status.
+    monitoring: Arc<StatementContext>,
+    owner_acls: OwnerAcls,
 }
 
 /// The running views by application ID. Sending or dropping the sender stops a view.
@@ -51,6 +56,8 @@ impl Runner {
     pub fn new(engine: Engine, client: Client, settings: RunnerSettings) -> Arc<Self> {
         Arc::new(Self {
             id: format!("{:016x}", client.env().random.next_u64()),
+            monitoring: StatementContext::new(&client, Settings::default()),
+            owner_acls: OwnerAcls::default(),
             engine,
             client,
             settings,
@@ -109,7 +116,7 @@ impl Runner {
     }
 
     async fn apply(self: &Arc<Self>, definitions: Entries<Definition>, running: &mut Running) {
-        let Entries { valid, invalid } = definitions;
+        let Entries { valid, invalid, mut owners } = definitions;
         let views =
             valid.into_iter().filter_map(|(name, Definition { view, .. })| Some((name, view?)));
         let wanted: BTreeMap<_, _> = views
@@ -133,10 +140,9 @@ impl Runner {
         for (application, (name, view)) in wanted {
             running.entry(application).or_insert_with(|| {
                 let (sender, stop) = watch::channel(StopReason::Shutdown);
-                (
-                    sender,
-                    tokio::spawn(ViewTask { runner: Arc::clone(self), name, view, stop }.run()),
-                )
+                let owner = owners.remove(&name).filter(|owner| !owner.is_admin);
+                let task = ViewTask { runner: Arc::clone(self), name, view, owner, stop };
+                (sender, tokio::spawn(task.run()))
             });
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use keld_sql_engine::definitions::View;
+use keld_sql_engine::definitions::{Owner, View};
 use keld_sql_engine::statement::Query;
 use keld_sql_engine::{ErrorKind, Result, Settings as SessionSettings, SqlError, StatementContext};
 use keld_streams::{Application, ApplicationError, Settings};
@@ -47,6 +47,8 @@ pub(super) struct ViewTask {
     /// The name of the view and of its topic.
     pub(super) name: String,
     pub(super) view: View,
+    /// The user whose ACLs limit the view.
+    pub(super) owner: Option<Owner>,
     /// Changes or closes when the view must stop.
     pub(super) stop: watch::Receiver<StopReason>,
 }
@@ -68,7 +70,11 @@ impl ViewTask {
                 Err(error) => error,
             };
             tracing::warn!(view = self.name, %error, "the view has failed and will be restarted");
-            self.report(&context, &Status { error: Some(error.message), ..counted.clone() }).await;
+            self.report(
+                &self.runner.monitoring,
+                &Status { error: Some(error.message), ..counted.clone() },
+            )
+            .await;
             tokio::select! {
                 () = timer::sleep(&*context.client().env().clock, RESTART_BACKOFF) => {}
                 _ = stop.changed() => break,
@@ -77,7 +83,7 @@ impl ViewTask {
 
         // Without a time, the status keeps its counts but does not stand for a live runner.
         let is_kept = *stop.borrow() == StopReason::Shutdown && counted != Status::default();
-        self.write_status(&context, is_kept.then_some(&counted)).await;
+        self.write_status(&self.runner.monitoring, is_kept.then_some(&counted)).await;
     }
 
     async fn run_once(
@@ -86,14 +92,15 @@ impl ViewTask {
         counted: &mut Status,
     ) -> Result<RunEnd> {
         let mut stop = self.stop.clone();
-        self.check_topics(context).await?;
+        self.check_topics(&self.runner.monitoring).await?;
+        self.check_owner().await?;
 
         // A stream never revises a row, so it must not join or close windows on half a backfill.
         if !self.view.is_materialized {
             let fresh = StatementContext::new(&self.runner.client, SessionSettings::default());
             tokio::select! {
                 caught_up = wait_for_inputs(&fresh, &self.name, &self.view) => caught_up?,
-                () = self.report_waiting(context, counted) => {}
+                () = self.report_waiting(&self.runner.monitoring, counted) => {}
                 _ = stop.changed() => return Ok(RunEnd::Stopped),
             }
         }
@@ -105,6 +112,16 @@ impl ViewTask {
         )?;
         let query = Query::parse_view(&self.view.query, version(&self.view).1)?;
         let planned = session.plan(context, &query, &self.view.tables).await?;
+        // The ACL checks cover only the inputs that the definition lists.
+        if self.owner.is_some()
+            && planned.tables.keys().any(|it| !self.view.tables.contains_key(it))
+        {
+            return Err(ErrorKind::Denied.error(
+                "the query reads a table that its definition does not list: drop the view and \
+                 create it again",
+            ));
+        }
+
         let (starting, lookups) = {
             let Compiled { topology, layout, has_windows, lookup_metrics, .. } =
                 compile(&planned, &self.view, &self.name, context)?;
@@ -126,7 +143,7 @@ impl ViewTask {
                 }
                 ended => ended.map(|()| RunEnd::Stopped).map_err(application_error),
             },
-            error = self.monitor(context, &application, &lookups, counted) => Err(error),
+            error = self.monitor(&self.runner.monitoring, &application, &lookups, counted) => Err(error),
             _ = stop.changed() => Ok(RunEnd::Stopped),
         };
 
@@ -159,7 +176,8 @@ impl ViewTask {
         Ok(settings)
     }
 
-    /// Writes the status when it changes. Returns only if a topic has been replaced.
+    /// Writes the status when it changes. Returns only if a topic has been replaced, or the owner
+    /// has lost a permission.
     async fn monitor(
         &self,
         context: &StatementContext,
@@ -187,11 +205,21 @@ impl ViewTask {
                 {
                     return error;
                 }
+                if let Err(error) = self.check_owner().await
+                    && error.kind == ErrorKind::Denied
+                {
+                    return error;
+                }
                 self.report(context, &status).await;
                 (written, repeat_at) = (Some(status), clock.monotonic() + HEARTBEAT_INTERVAL);
             }
             timer::sleep(clock, STATUS_INTERVAL).await;
         }
+    }
+
+    async fn check_owner(&self) -> Result<()> {
+        let Some(owner) = &self.owner else { return Ok(()) };
+        self.runner.owner_acls.check(&self.runner.monitoring, owner, &self.name, &self.view).await
     }
 
     async fn check_topics(&self, context: &StatementContext) -> Result<()> {

@@ -92,6 +92,7 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
                 name,
                 kind: definition.kind(),
                 view,
+                owner: context.owner(name).map(|owner| owner.principal.to_string()),
                 lag: lag.ok(),
                 late: statuses.late(&view.application),
                 bad_records: statuses.bad_records(&view.application, now_ms),
@@ -121,6 +122,7 @@ pub async fn show_views(context: &Arc<StatementContext>) -> Result<Rows> {
         ("late", numbers(&|row| row.late)),
         ("bad_records", numbers(&|row| row.bad_records)),
         ("error", texts(&|view| view.runners.iter().find_map(|it| it.error.as_deref()))),
+        ("owner", texts(&|view| view.owner.as_deref())),
     ];
     if views.iter().any(|view| view.runners.is_empty()) {
         context
@@ -139,6 +141,7 @@ struct ViewRow<'v> {
     name: &'v str,
     kind: &'v str,
     view: &'v View,
+    owner: Option<String>,
     lag: Option<u64>,
     late: Option<u64>,
     bad_records: Option<u64>,

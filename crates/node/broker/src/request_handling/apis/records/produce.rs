@@ -7,6 +7,7 @@ mod deferred_requests;
 pub(crate) mod ordering_queue;
 mod pipe_owner_headers;
 mod schema_validation;
+mod sql_definitions;
 
 use super::RecordsApi;
 use crate::network::reply::Reply;

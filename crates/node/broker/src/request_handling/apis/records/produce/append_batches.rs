@@ -248,8 +248,8 @@ impl<'a> Producer<'a> {
         if batch.header().is_transactional() && !self.has_transactional_id {
             return Err(ProduceError::code(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
         }
-        let batch =
-            identify_writer(self.context, &partition.topic, batch).map_err(ProduceError::code)?;
+        let batch = identify_writer(self.context, &self.api.node_context, &partition.topic, batch)
+            .map_err(ProduceError::code)?;
         match held {
             Some(held) => Ok(Prepared { held, batch, acks }),
             None => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
