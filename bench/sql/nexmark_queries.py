@@ -65,7 +65,7 @@ QUERIES = [
         flink=_Q1,
     ),
     Query("q2", "filter", _columns(integer="auction price"), keld=_Q2, flink=_Q2),
-    # Only the inner query of q5: the rest is a join of two streams, which views do not support.
+    # Only the inner query of q5.
     Query(
         "q5",
         "hopping count",

@@ -151,6 +151,22 @@ def _order(row):
     return [(0,) if value is None else (1, rounded(value)) for value in row]
 
 
+def wait_for_rows(connection, view, count, nudge):
+    """The rows of a stream once it has `count`. `nudge` sends records that move its watermark."""
+
+    def read():
+        found = connection.execute(f"select * from {view}").fetchall()
+        return len(found) >= count and found
+
+    def complete():
+        if not read():
+            nudge()
+        connection.execute(f"wait for {view}")
+        return read()
+
+    return eventually(f"{count} rows of {view}", complete)
+
+
 def assert_same_rows(actual, expected, what, ordered=False):
     """Compares results, allowing for the rounding of floats and of decimal averages."""
     actual, expected = ([[_plain(value) for value in row] for row in result] for result in (actual, expected))

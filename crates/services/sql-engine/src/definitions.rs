@@ -71,6 +71,12 @@ pub struct View {
     /// Whether the stream only filters, and writes the values of its input unchanged.
     #[serde(default)]
     pub copies_values: bool,
+    /// The field that replaces the record timestamp as a stream's event time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_field: Option<String>,
+    /// How long a stream's window functions remember a group that has no new rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_ms: Option<i64>,
 }
 
 /// The user who wrote a definition, from the headers that a Keld broker with an authorizer adds.

@@ -97,6 +97,7 @@ impl Engine {
         let mut context = SessionContext::new_with_config_rt(config, Arc::clone(&self.runtime));
         datafusion_functions_json::register_all(&mut context)?;
         windows::functions().into_iter().for_each(|function| context.register_udf(function));
+        windows::session_functions().into_iter().for_each(|it| context.register_udwf(it));
         size_limit::install(&context, self.memory_bytes)?;
         Ok(context)
     }

@@ -1,4 +1,4 @@
-//! The functions behind `TUMBLE` and `HOP`. Windows are aligned to the Unix epoch.
+//! The functions behind `TUMBLE`, `HOP` and `SESSION`. Fixed windows are aligned to the Unix epoch.
 
 use std::sync::Arc;
 
@@ -10,6 +10,16 @@ use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Volatility, create_udf}
 
 use crate::types::{ColumnType, UTC};
 use crate::{ErrorKind, Result};
+
+mod sessions;
+
+pub(crate) use sessions::session_functions;
+
+/// `session_start(time, gap_ms) OVER (ORDER BY time)` returns the first time of the row's session.
+pub const SESSION_START: &str = "session_start";
+
+/// Like [`SESSION_START`], for the session's last time plus the gap.
+pub const SESSION_END: &str = "session_end";
 
 /// `tumble_start(time, size_ms)` returns the start of the window that contains `time`.
 pub const TUMBLE_START: &str = "tumble_start";

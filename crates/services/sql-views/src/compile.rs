@@ -13,9 +13,9 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_expr::PhysicalExpr;
 use keld_sql_engine::definitions::View;
-use keld_sql_engine::table::{Metadata, RowSource};
+use keld_sql_engine::table::RowSource;
 use keld_sql_engine::types::Column;
-use keld_sql_engine::{Planned, Result, Semantics, StatementContext, TopicTable};
+use keld_sql_engine::{ErrorKind, Planned, Result, Semantics, StatementContext, TopicTable};
 use keld_streams::{BatchOutput, Topology};
 
 use crate::changes::{Change, RowCodec, json_array, schema_of};
@@ -29,12 +29,15 @@ use sink::{OutputRecord, Sink};
 use time_roles::{TimeRole, role_of};
 
 mod aggregates;
+mod events;
 mod flow;
+mod interval_joins;
 mod joins;
 mod prepare;
 mod row_numbers;
 mod sink;
 mod time_roles;
+mod window_functions;
 
 /// The first word of a layout, with the semantics of such views. New views get the last one. Add a
 /// version when the result of an expression, or the format of the state or of the repartition
@@ -78,6 +81,10 @@ struct Compiler<'t, 's> {
     /// Whether a window's distinct values have their own state entries, as they do from `v3` on.
     splits_distinct_values: bool,
     grace_ms: i64,
+    time_field: Option<String>,
+    keep_ms: Option<i64>,
+    /// Whether an operator applies `keep_ms`.
+    uses_keep: bool,
     /// Passes the limit of a `row_number()` from its filter down to it.
     row_limit: Option<usize>,
     topics: BTreeMap<String, TopicStream<'t>>,
@@ -108,6 +115,9 @@ pub(crate) fn compile(
         is_materialized: view.is_materialized,
         splits_distinct_values: !matches!(version(view).1, Semantics::V1 | Semantics::V2),
         grace_ms: view.grace_ms,
+        time_field: view.time_field.clone(),
+        keep_ms: view.keep_ms,
+        uses_keep: false,
         row_limit: None,
         topics: BTreeMap::new(),
         stages: Vec::new(),
@@ -122,6 +132,11 @@ pub(crate) fn compile(
         plan = LogicalPlanBuilder::from(plan).project([lit(true)])?.build()?;
     }
     let flow = compiler.flow(&prepare::optimized(plan, &planned.state)?)?;
+    if view.keep_ms.is_some() && !compiler.uses_keep {
+        return Err(ErrorKind::Invalid.error(
+            "the option keep has no effect on a stream without OVER (… ORDER BY its time)",
+        ));
+    }
     let sink = Sink::new(&schema_of(planned.plan.schema()), view.is_materialized)?;
     let now = [context.client().env().clock.wall_ms()];
     let initial =
@@ -137,6 +152,7 @@ pub(crate) fn compile(
     let Compiler { stages, layout, has_windows, lookup_metrics, notices, topics, .. } = compiler;
     drop(topics);
     if has_windows {
+        topology.chain_windows();
         topology.use_watermarks(Duration::from_millis(view.idle_timeout_ms.unsigned_abs()));
     }
     Ok(Compiled {
@@ -173,7 +189,7 @@ impl<'t> Compiler<'t, '_> {
             LogicalPlan::Union(union) => self.union(union),
             LogicalPlan::Join(join) => self.join(join),
             LogicalPlan::Aggregate(aggregate) => self.aggregate(aggregate),
-            LogicalPlan::Window(window) => self.row_number(window),
+            LogicalPlan::Window(window) => self.window(window),
             LogicalPlan::EmptyRelation(_) => Err(unsupported("a query that can have no rows")),
             other => Err(unsupported(&other.display().to_string())),
         }
@@ -240,13 +256,15 @@ impl<'t> Compiler<'t, '_> {
     fn scan(&mut self, scan: &TableScan) -> Result<Flow<'t>> {
         let source = self.topic_source(scan)?;
         let (table, schema) = (Arc::clone(&source.table), Arc::clone(&source.schema));
+        let is_records = table.rows == RowSource::Records;
+        let time = is_records.then(|| self.event_time(&source)).transpose()?;
         let stream = self
             .topics
             .entry(table.topic.clone())
             .or_insert_with(|| self.topology.stream(&table.topic))
             .clone();
-        if table.rows == RowSource::Records {
-            let is_time = |it: &Arc<Field>| it.name() == Metadata::Time.name();
+        if let Some(time) = time {
+            let is_time = |it: &Arc<Field>| *it.name() == time;
             let roles = schema
                 .fields()
                 .iter()
@@ -258,6 +276,7 @@ impl<'t> Compiler<'t, '_> {
                 steps: Vec::new(),
                 schema,
                 roles,
+                delay_ms: 0,
                 is_updating: false,
                 initial: None,
             });
@@ -337,7 +356,12 @@ impl<'t> Compiler<'t, '_> {
         let is_updating = branches.iter().any(|branch| branch.is_updating);
         let common = |column: usize| {
             let role = branches[0].roles[column];
-            if branches.iter().all(|it| it.roles[column] == role) { role } else { TimeRole::None }
+            // A later operator could not wait for the watermarks of both a topic and its results.
+            if branches.iter().all(|it| it.roles[column] == role && it.delay_ms == 0) {
+                role
+            } else {
+                TimeRole::None
+            }
         };
         let roles = (0..schema.fields().len()).map(common).collect();
         let streams = branches.into_iter().enumerate().map(|(number, branch)| {

@@ -2,10 +2,14 @@
 
 pub(crate) mod accumulator;
 pub(crate) mod aggregate;
+pub(crate) mod interval_join;
 pub(crate) mod join;
 pub(crate) mod latest;
 pub(crate) mod lookup;
+pub(crate) mod running;
+pub(crate) mod sessions;
 pub(crate) mod sort_key;
 pub(crate) mod source;
 pub(crate) mod stateless;
+pub(crate) mod time_order;
 pub(crate) mod top_rows;

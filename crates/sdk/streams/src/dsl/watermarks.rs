@@ -1,9 +1,21 @@
 //! Prepares a topology for watermarks: rejects the operators that need stream time, and adds a
 //! store for the watermark of each windowed aggregation.
 
+use super::Topology;
 use crate::store::{Kind, StoreOptions};
 use crate::topology_graph::{NodeId, Plan, StorePlan, Subtopology, Topic, Types};
 use std::collections::BTreeSet;
+
+impl Topology {
+    /// Allows windows behind other windows with [`use_watermarks`](Self::use_watermarks).
+    ///
+    /// A window's result is behind the watermark by up to its size plus its grace period. So that
+    /// it is not late, repartition it, give the next windows at least that much grace, and keep
+    /// [`Updates::Each`](crate::Updates::Each).
+    pub fn chain_windows(&self) {
+        self.plan().chains_windows = true;
+    }
+}
 
 /// Does nothing unless the topology uses watermarks.
 pub(super) fn prepare(plan: &mut Plan) {
@@ -50,7 +62,7 @@ fn problems(plan: &Plan, idle_timeout_ms: i64) -> Vec<String> {
     }
     // A window's result has a timestamp that the watermark has already passed.
     let windows = || plan.fixed_windows.iter().map(|windows| &plan.stores[windows.store.0]);
-    for later in windows() {
+    for later in windows().filter(|_| !plan.chains_windows) {
         let upstream = upstream_nodes(plan, later.node);
         if let Some(earlier) = windows().find(|earlier| upstream.contains(&earlier.node)) {
             problems.push(format!(

@@ -1,10 +1,12 @@
-//! Recognizes the relations of a `FROM` clause: names, `latest()`, `TUMBLE` and `HOP`.
+//! Recognizes the relations of a `FROM` clause: names, `latest()`, `TUMBLE`, `HOP` and `SESSION`.
 
 use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, Interval, TableFactor};
 
 use crate::semantics::calls::expressions;
 use crate::statement::Name;
-use crate::windows::{HOP_STARTS, OVERLAP_MAX, TUMBLE_START, interval_ms};
+use crate::windows::{
+    HOP_STARTS, OVERLAP_MAX, SESSION_END, SESSION_START, TUMBLE_START, interval_ms,
+};
 use crate::{ErrorKind, Result, SqlError};
 
 /// A table or a common table expression, as a query names it.
@@ -22,11 +24,14 @@ pub(super) struct Relation {
     pub(super) window: Option<Window>,
 }
 
-/// The arguments of `TUMBLE` or `HOP`.
+/// The arguments of `TUMBLE`, `HOP` or `SESSION`.
 pub(super) struct Window {
     pub(super) time: Expr,
     slide_ms: Option<i64>,
+    /// The size of a window, or the gap between sessions.
     size_ms: i64,
+    /// The values that each have their own sessions, as SQL.
+    session_keys: Option<Vec<String>>,
 }
 
 impl TableReference {
@@ -59,7 +64,13 @@ impl Relation {
             ("hop", Some([Some(table), Some(time), Some(slide), Some(size)])) => {
                 (source(table)?, Some(Window::new(time, Some(slide), size)?))
             }
-            ("latest" | "tumble" | "hop", _) => return Err(usage(factor)),
+            ("session", Some([Some(table), Some(time), Some(gap), keys @ ..])) => {
+                let keys: Option<Vec<String>> =
+                    keys.iter().map(|it| it.map(Expr::to_string)).collect();
+                let session_keys = Some(keys.ok_or_else(|| usage(factor))?);
+                (source(table)?, Some(Window { session_keys, ..Window::new(time, None, gap)? }))
+            }
+            ("latest" | "tumble" | "hop" | "session", _) => return Err(usage(factor)),
             _ => return Ok(None),
         };
         let qualifier = alias.as_ref().map(|alias| &alias.name).or(parts.last());
@@ -83,12 +94,24 @@ impl Window {
                 ))
                 .with_hint("the slide comes first: HOP(table, time, slide, size)"));
         }
-        Ok(Self { time: time.clone(), slide_ms, size_ms })
+        Ok(Self { time: time.clone(), slide_ms, size_ms, session_keys: None })
     }
 
     /// The query that adds `window_start` and `window_end` to the rows of `table`.
     pub(super) fn query(&self, table: &Ident) -> String {
-        let Self { time, slide_ms, size_ms } = self;
+        let Self { time, slide_ms, size_ms, session_keys } = self;
+        if let Some(keys) = session_keys {
+            let partition = if keys.is_empty() { "" } else { "PARTITION BY" };
+            let over = format!(
+                "({time}, {size_ms}) OVER ({partition} {} ORDER BY {time})",
+                keys.join(", ")
+            );
+            return format!(
+                "SELECT *, {SESSION_START}{over} AS window_start, {SESSION_END}{over} AS window_end \
+                 FROM {table}"
+            );
+        }
+
         let start = match slide_ms {
             None => format!("{TUMBLE_START}({time}, {size_ms})"),
             Some(slide_ms) => format!("unnest({HOP_STARTS}({time}, {slide_ms}, {size_ms}))"),
@@ -137,7 +160,7 @@ fn duration(expr: &Expr) -> Result<i64> {
 
 fn usage(part: &dyn std::fmt::Display) -> SqlError {
     ErrorKind::Invalid.error(format!("invalid table function or argument: {part}")).with_hint(
-        "write latest(table), TUMBLE(table, _time, INTERVAL '1 minute') or HOP(table, _time, slide, \
-         size). A name with a dash needs double quotes",
+        "write latest(table), TUMBLE(table, _time, INTERVAL '1 minute'), HOP(table, _time, slide, \
+         size) or SESSION(table, _time, gap, key). A name with a dash needs double quotes",
     )
 }

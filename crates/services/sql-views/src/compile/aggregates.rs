@@ -32,19 +32,23 @@ impl<'t> Compiler<'t, '_> {
             .map(|(expr, it)| self.call(expr, input_schema, &it.column_type, input.is_updating));
         let (calls, inputs): (Vec<_>, _) = calls.collect::<Result<Vec<_>>>()?.into_iter().unzip();
         let calls = Calls(calls.into());
-        let window =
-            aggregate.group_expr.iter().enumerate().find_map(|(key, expr)| {
-                match role_of(expr, input_schema, &input.roles) {
-                    TimeRole::WindowStart(size_ms) => Some((key, 0, size_ms)),
-                    TimeRole::WindowEnd(size_ms) => Some((key, size_ms, size_ms)),
-                    _ => None,
-                }
-            });
+        let role = |expr| role_of(expr, input_schema, &input.roles);
+        let key_roles: Vec<TimeRole> = aggregate.group_expr.iter().map(role).collect();
+        let window = key_roles.iter().enumerate().find_map(|(key, role)| match *role {
+            TimeRole::WindowStart(size_ms) => Some((key, 0, size_ms)),
+            TimeRole::WindowEnd(size_ms) => Some((key, size_ms, size_ms)),
+            _ => None,
+        });
+        // One instant is a window too, such as the end of a session or the start of a closed window.
+        let instant = key_roles.iter().position(|role| *role == TimeRole::RecordTime);
+        let window = window.or(instant.map(|key| (key, 0, 1)));
+        let delay_ms = input.delay_ms;
         // A materialized view updates old windows, so they are ordinary groups there.
         let window = window.filter(|_| !self.is_materialized);
         if window.is_none() && !self.is_materialized {
             return Err(unsupported("GROUP BY or DISTINCT without a window in a stream").with_hint(
-                "use CREATE MATERIALIZED VIEW, or group by window_start of TUMBLE or HOP on _time",
+                "use CREATE MATERIALIZED VIEW, or group by window_end of TUMBLE, HOP or SESSION on \
+                 _time or on the column of the option time",
             ));
         }
         let keys = self.projection(&aggregate.group_expr, input_schema)?;
@@ -59,7 +63,7 @@ impl<'t> Compiler<'t, '_> {
         let mut partials = input
             .finish(false, move |changes, timestamps| partial.apply(changes, timestamps))
             .repartition(&name);
-        let Some((.., size_ms)) = window else {
+        let Some((time_key, _, size_ms)) = window else {
             let (id, row) = (Bytes::from_static(GLOBAL_KEY), calls.row(GLOBAL_KEY, &calls.empty()));
             let initial = aggregate.group_expr.is_empty().then_some(Change { weight: 1, id, row });
             return Ok(Flow {
@@ -69,7 +73,7 @@ impl<'t> Compiler<'t, '_> {
         };
         // A record's timestamp is the start of its window, which is also part of its key. So a
         // window of 1 ms holds exactly one SQL window, and a longer grace keeps it open to the end.
-        let grace = Duration::from_millis((size_ms - 1 + self.grace_ms).unsigned_abs());
+        let grace = Duration::from_millis((size_ms - 1 + self.grace_ms + delay_ms).unsigned_abs());
         let windows = Windows::Tumbling { size: Duration::from_millis(1), grace };
         if self.splits_distinct_values && calls.0.iter().any(|call| call.keeps_values) {
             let store = format!("{name}-distinct");
@@ -88,10 +92,19 @@ impl<'t> Compiler<'t, '_> {
             state.clone().map(|state| ((), calls.close(&window.key, state)))
         });
         self.has_windows = true;
-        Ok(Flow::of_changes(rows, codec, schema, false))
+
+        let mut flow = Flow::of_changes(rows, codec, schema, false);
+        flow.delay_ms = delay_ms + size_ms;
+        for (key, role) in key_roles.into_iter().enumerate() {
+            let bounds = [TimeRole::WindowStart(size_ms), TimeRole::WindowEnd(size_ms)];
+            if key == time_key || bounds.contains(&role) {
+                flow.roles[key] = TimeRole::RecordTime;
+            }
+        }
+        Ok(flow)
     }
 
-    fn call(
+    pub(super) fn call(
         &self,
         expr: &Expr,
         schema: &DFSchema,

@@ -29,6 +29,9 @@ pub(super) struct Flow<'t> {
     pub(super) schema: SchemaRef,
     /// One entry per column.
     pub(super) roles: Vec<TimeRole>,
+    /// How much further than the grace period the times with a role can be behind the watermark,
+    /// because earlier operators have waited for it.
+    pub(super) delay_ms: i64,
     /// Whether rows can be taken back.
     pub(super) is_updating: bool,
     /// The upstream's row before any input, which an aggregation without `GROUP BY` has.
@@ -71,6 +74,7 @@ impl<'t> Flow<'t> {
             steps: Vec::new(),
             schema,
             roles,
+            delay_ms: 0,
             is_updating,
             initial: None,
         }

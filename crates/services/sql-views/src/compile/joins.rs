@@ -48,23 +48,29 @@ impl<'t> Compiler<'t, '_> {
         if join.on.is_empty() || join.null_equality == NullEquality::NullEqualsNull {
             return Err(unsupported("a join without an = condition"));
         }
-        if is_outer && join.filter.is_some() {
+        let (left, right) = if is_swapped { (right, left) } else { (left, right) };
+        let lookup = if self.is_materialized { None } else { self.lookup_source(right.plan)? };
+        let is_interval = !self.is_materialized && lookup.is_none();
+        if is_outer && join.filter.is_some() && !is_interval {
             return Err(unsupported(
                 "an outer join with a condition other than = between its sides",
             ));
         }
-        let (left, right) = if is_swapped { (right, left) } else { (left, right) };
         let joined = left.plan.schema().join(right.plan.schema())?;
-        let mut flow = if self.is_materialized {
-            self.stored_join(&left, &right, is_outer)?
-        } else {
-            self.lookup_join(&left, &right, is_outer)?
+        let mut flow = match lookup {
+            Some(table) => self.lookup_join(&left, &right, table, is_outer)?,
+            None if is_interval => {
+                let sides =
+                    [(left.plan, self.join_key(&left)?), (right.plan, self.join_key(&right)?)];
+                self.interval_join(join, sides, is_outer)?
+            }
+            None => self.stored_join(&left, &right, is_outer)?,
         };
         if is_swapped {
             let columns: Vec<Expr> = join.schema.columns().into_iter().map(Expr::Column).collect();
             self.project(&mut flow, &columns, &joined)?;
         }
-        if let Some(condition) = &join.filter {
+        if let Some(condition) = join.filter.as_ref().filter(|_| !is_interval) {
             flow.steps.push(Arc::new(Step::Filter(self.physical(condition, &join.schema)?)));
         }
         Ok(flow)
@@ -116,14 +122,9 @@ impl<'t> Compiler<'t, '_> {
         &mut self,
         left: &Side<'_>,
         right: &Side<'_>,
+        (source, steps): (TopicSource, Vec<Arc<Step>>),
         is_outer: bool,
     ) -> Result<Flow<'t>> {
-        let (source, steps) = self.lookup_source(right.plan)?.ok_or_else(|| {
-            unsupported("this join in a stream").with_hint(
-                "a stream joins a topic with latest(topic) or with a materialized view, with INNER or \
-                 LEFT JOIN. A materialized view can join two topics",
-            )
-        })?;
         let table = LookupTable {
             source,
             steps,

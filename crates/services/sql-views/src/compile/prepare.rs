@@ -18,7 +18,7 @@ use keld_sql_engine::{ErrorKind, Result, SqlError};
 pub(super) fn unsupported(what: &str) -> SqlError {
     ErrorKind::Unsupported.error(format!("a view cannot use {what}")).with_hint(
         "views support filters, projections, unnest, UNION ALL, joins on =, grouped \
-         aggregates, row_number(), TUMBLE and HOP. Apply the rest when you query the view, or use Flink",
+         aggregates, row_number(), lag, TUMBLE, HOP and SESSION. Apply the rest when you query the view, or use Flink",
     )
 }
 
@@ -64,9 +64,6 @@ fn check_expression(expr: &Expr) -> Result<()> {
         | Expr::ScalarSubquery(_)
         | Expr::SetComparison(_) => unsupported("a subquery in an expression"),
         Expr::GroupingSet(_) => unsupported("GROUPING SETS, ROLLUP or CUBE"),
-        Expr::WindowFunction(call) if call.fun.name() != "row_number" => {
-            unsupported(&format!("the window function {}() OVER", call.fun.name()))
-        }
         Expr::Placeholder(_) => unsupported("a parameter"),
         Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
             unsupported(&format!("{}(), whose result changes between calls", call.name()))

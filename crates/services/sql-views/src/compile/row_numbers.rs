@@ -73,16 +73,16 @@ impl<'t> Compiler<'t, '_> {
                     "select from it in an outer query with WHERE number <= N, up to {LIMIT_MAX}"
                 )));
         };
-        if !self.is_materialized && (limit > 1 || !call.params.order_by.is_empty()) {
-            return Err(unsupported("row_number() with ORDER BY or a limit above 1 in a stream")
-                .with_hint(
-                    "a stream cannot take a row back: leave out ORDER BY to keep the first row that \
-                     arrives, or use CREATE MATERIALIZED VIEW",
-                ));
+        if !self.is_materialized && limit > 1 {
+            return Err(unsupported(
+                "row_number() without ORDER BY and with a limit above 1 in a stream",
+            )
+            .with_hint("order it by _time, or use CREATE MATERIALIZED VIEW"));
         }
 
         let input = self.input(&window.input)?;
         let is_updating = input.is_updating;
+        let delay_ms = input.delay_ms;
         let mut roles = input.roles.clone();
         let schema = schema_of(&window.schema);
         let codec = RowCodec::numbered(&schema, "")?;
@@ -126,7 +126,7 @@ impl<'t> Compiler<'t, '_> {
         );
         roles.push(TimeRole::None);
         let rows = keyed.process(&name, FirstArrival { field });
-        Ok(Flow { roles, ..Flow::of_changes(rows, codec, schema, false) })
+        Ok(Flow { roles, delay_ms, ..Flow::of_changes(rows, codec, schema, false) })
     }
 
     pub(super) fn sort_key(&self, order: &[SortExpr], schema: &DFSchema) -> Result<SortKey> {

@@ -149,18 +149,29 @@ pub(crate) fn values(array: &ArrayRef) -> Result<Vec<Option<Value>>> {
     })
 }
 
+/// The JSON of a timestamp in Unix microseconds.
+pub(crate) fn timestamp_json(micros: i64) -> String {
+    let time = timestamp_us_to_datetime(micros).unwrap_or_default();
+    format!("\"{}\"", time.and_utc().to_rfc3339())
+}
+
+/// Text that sorts as `key` does.
+pub(crate) fn hexadecimal(key: &[u8]) -> String {
+    let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.filter_map(|it| char::from_digit(it.into(), 16)).collect()
+}
+
 impl Value {
     /// A JSON value of any type that sorts by `key`: the key in hexadecimal, a space and the JSON.
     pub(crate) fn ordered(key: &[u8], json: &[u8]) -> Self {
-        let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        let mut text: String = digits.filter_map(|it| char::from_digit(it.into(), 16)).collect();
+        let mut text = hexadecimal(key);
         text.push(' ');
         text.push_str(&String::from_utf8_lossy(json));
         Self::Text(text)
     }
 
     /// The JSON of an [ordered](Self::ordered) value.
-    fn ordered_json(&self) -> &str {
+    pub(crate) fn ordered_json(&self) -> &str {
         match self {
             Self::Text(text) => text.split_once(' ').map_or("null", |(_, json)| json),
             Self::Number(_) => "null",
@@ -195,10 +206,7 @@ impl Call {
             (Value::Number(number), ColumnType::Decimal(_, scale)) => {
                 Decimal128Type::format_decimal(*number, u8::MAX, *scale)
             }
-            (Value::Number(micros), ColumnType::Timestamp) => {
-                let time = timestamp_us_to_datetime(*micros as i64).unwrap_or_default();
-                format!("\"{}\"", time.and_utc().to_rfc3339())
-            }
+            (Value::Number(micros), ColumnType::Timestamp) => timestamp_json(*micros as i64),
             (Value::Number(number), _) => number.to_string(),
         }
     }

@@ -71,7 +71,7 @@ pub(crate) struct Calls(pub(crate) Arc<[Call]>);
 
 impl CallInput {
     /// The argument of each row, or `None` if the call ignores the row.
-    fn values(&self, rows: &RecordBatch) -> Result<Vec<Option<Value>>> {
+    pub(crate) fn values(&self, rows: &RecordBatch) -> Result<Vec<Option<Value>>> {
         let argument = self.argument.evaluate(rows)?;
         let Some(order) = &self.order else { return accumulator::values(argument.column(0)) };
 

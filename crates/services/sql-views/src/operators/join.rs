@@ -84,7 +84,7 @@ impl Processor for Join {
 }
 
 /// The JSON object with the fields of two others.
-fn merge(left: &[u8], right: &[u8]) -> Bytes {
+pub(super) fn merge(left: &[u8], right: &[u8]) -> Bytes {
     match (left, right) {
         (b"{}", only) | (only, b"{}") => Bytes::copy_from_slice(only),
         _ => [

@@ -96,6 +96,8 @@ async fn read(context: &StatementContext) -> Result<Acls> {
     };
 
     match described.await {
+        // A denied config is left out of the response.
+        Ok((_, entries)) if entries.is_empty() => Ok(None),
         Ok((acls, entries)) => {
             let is_true = |value: &str| value.eq_ignore_ascii_case("true");
             let config = AuthorizerConfig {

@@ -27,6 +27,9 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 /// Without windows, a timestamp in the future does no harm.
 const NO_TIMESTAMP_LIMIT: Duration = Duration::from_secs(10_000 * 365 * 86_400);
 
+/// The time in a field becomes a record timestamp, which brokers reject from one hour ahead.
+const FIELD_AHEAD_MAX: Duration = Duration::from_secs(50 * 60);
+
 /// Why a runner stops a view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StopReason {
@@ -169,6 +172,8 @@ impl ViewTask {
             .fail_on_data_loss(true);
         if !has_windows {
             builder = builder.ahead_max(NO_TIMESTAMP_LIMIT);
+        } else if self.view.time_field.is_some() {
+            builder = builder.ahead_max(FIELD_AHEAD_MAX);
         }
         let mut settings =
             builder.build().map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;

@@ -73,6 +73,8 @@ pub async fn create(
         copies_values: !create.is_materialized
             && create.query.only_filters()
             && planned.tables.values().all(|table| table.is_plain_json()),
+        time_field: options.get("time").filter(|it| *it != "_time").cloned(),
+        keep_ms: options.get("keep").map(|it| interval_ms(it)).transpose()?,
     };
     let Compiled { columns, stages, layout, has_windows, initial, notices, .. } =
         compile(&planned, &view, name, context)?;

@@ -134,6 +134,16 @@ fn top_rows_aggregates_and_joins_equal_their_queries() {
 }
 
 #[test]
+fn streams_in_event_time_equal_their_queries() {
+    run(&keld(), &["test_event_time"], &[]);
+}
+
+#[test]
+fn nexmark_views_equal_postgresql_after_kills() {
+    run(&keld(), &["test_nexmark"], &[psql()]);
+}
+
+#[test]
 fn columns_have_their_source_types() {
     run(&keld(), &["test_source_types"], &[]);
 }
