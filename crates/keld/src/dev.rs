@@ -74,6 +74,15 @@ struct Arguments {
     /// Let the fixture fail, delay and drop client requests on command.
     #[arg(long, requires = "throwaway", conflicts_with = "command")]
     request_faults: bool,
+    /// Make a throwaway cluster's clients use TLS, with a new certificate authority.
+    #[arg(long, requires = "throwaway", conflicts_with = "request_faults")]
+    tls: bool,
+    /// Make a throwaway cluster's clients authenticate with SCRAM, and create a user for them.
+    #[arg(long, requires = "throwaway")]
+    sasl: bool,
+    /// Start keld-sql in a throwaway cluster, for views and PostgreSQL clients.
+    #[arg(long, requires = "throwaway", conflicts_with = "no_sql")]
+    sql: bool,
     /// Run this command with a throwaway cluster, whose addresses are in KAFKA_BOOTSTRAP_SERVERS
     /// and SCHEMA_REGISTRY_URL, and exit with its status.
     #[arg(last = true, value_name = "COMMAND", group = "throwaway")]
@@ -114,6 +123,9 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
             options,
             seed: arguments.seed,
             has_request_faults: arguments.request_faults,
+            has_tls: arguments.tls,
+            has_sasl: arguments.sasl,
+            has_sql: arguments.sql,
             command: arguments.command,
         };
         let runtime = start::runtime()?;

@@ -4,6 +4,8 @@
 //! `keld start`, so it can be killed, inspected and restarted by hand. A node stops when its
 //! standard input closes, and so ends with this process however that ends.
 
+mod admin_commands;
+mod client_security;
 mod fault_commands;
 mod fault_proxy;
 pub(crate) mod fixture;
@@ -27,7 +29,7 @@ use keld_transport::https::Document;
 use crate::command_output::print_status;
 use crate::embedded_node::{NodePorts, properties};
 use crate::sql_server;
-use crate::storage::format_for;
+use crate::storage::{format_for, passwords};
 
 /// The maximum size of a local cluster. More nodes on one machine would not demonstrate anything
 /// new.
@@ -63,6 +65,8 @@ pub(crate) struct LocalCluster {
     options: Vec<(String, String)>,
     /// Further options of single nodes, by node ID.
     node_options: BTreeMap<u16, Vec<(String, String)>>,
+    /// The name and password of a SCRAM user that a new cluster starts with.
+    user: Option<(String, String)>,
 }
 
 /// A node's child process.
@@ -136,7 +140,7 @@ impl LocalCluster {
             };
             all_ports.push(NodePorts { id, port, controller_port: free_port()? });
         }
-        Ok(Self { directory, all_ports, options, node_options: BTreeMap::new() })
+        Ok(Self { directory, all_ports, options, node_options: BTreeMap::new(), user: None })
     }
 
     /// Runs the nodes until a stop signal arrives.
@@ -211,7 +215,8 @@ impl LocalCluster {
             let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
             fs::write(home.properties(), file(&properties))
                 .with_context(|| format!("cannot write {}", home.properties().display()))?;
-            format_for(env, &config, cluster_id.clone(), Vec::new())?;
+            let users = self.user.iter().map(|(name, password)| (&**name, &**password));
+            format_for(env, &config, cluster_id.clone(), passwords(env, users, &properties))?;
             let http = properties.get(OPTION_HTTP).unwrap_or_default().to_owned();
             let registry = properties.get(OPTION_REGISTRY).unwrap_or_default().to_owned();
             let child = spawn(&home)?;

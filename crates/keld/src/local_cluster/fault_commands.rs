@@ -4,12 +4,14 @@
 use std::io::{self, BufRead as _, Read as _};
 
 use anyhow::{Context, ensure};
+use keld_client::{Admin, GroupId};
 use keld_env::Env;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
+use super::admin_commands::{AdminCommands, TIMEOUT_MS};
 use super::request_faults::{FaultRequest, FaultRules};
 use super::{NodeProcess, spawn, stop_all};
 use crate::command_output::print_result;
@@ -28,6 +30,10 @@ enum FaultCommand {
     Start { node: u16 },
     Pause { node: u16 },
     Resume { node: u16 },
+    MoveLeader { topic: String, partition: i32, node: u16 },
+    Evict { group: String, client_id: Option<String> },
+    AwaitAssignment { group: String, members: Option<usize>, timeout_ms: Option<u32> },
+    AwaitZeroLag { group: String, topic: String, timeout_ms: Option<u32> },
     Fault(FaultRequest),
     Hits { rule: usize },
     Clear {},
@@ -36,6 +42,7 @@ enum FaultCommand {
 /// The parts of a fixture that commands act on.
 pub(super) struct FaultCommands<'a> {
     pub(super) env: &'a Env,
+    pub(super) admin: Admin,
     pub(super) processes: &'a mut [NodeProcess],
     /// `None` without `--request-faults`.
     pub(super) rules: Option<FaultRules>,
@@ -64,6 +71,7 @@ impl FaultCommands<'_> {
 
     async fn execute(&mut self, line: &[u8]) -> anyhow::Result<Value> {
         let env = self.env;
+        let cluster = AdminCommands { env, admin: self.admin.clone() };
         match serde_json::from_slice(line).context("invalid command")? {
             FaultCommand::Kill { node } => self.running(node)?.kill(),
             FaultCommand::Stop { node } => {
@@ -81,8 +89,31 @@ impl FaultCommands<'_> {
             }
             FaultCommand::Pause { node } => signal(self.running(node)?, Signal::STOP)?,
             FaultCommand::Resume { node } => signal(self.running(node)?, Signal::CONT)?,
+            FaultCommand::MoveLeader { topic, partition, node } => {
+                self.running(node)?;
+                cluster.move_leader(&topic, partition, node).await?;
+            }
+            FaultCommand::Evict { group, client_id } => {
+                let group = GroupId::new(group.as_str());
+                let evicted = cluster.evict(&group, client_id.as_deref()).await?;
+                return Ok(json!({ "ok": true, "evicted": evicted }));
+            }
+            FaultCommand::AwaitAssignment { group, members, timeout_ms } => {
+                let group = GroupId::new(group.as_str());
+                let timeout_ms = timeout_ms.unwrap_or(TIMEOUT_MS);
+                cluster.await_assignment(&group, members.unwrap_or(1), timeout_ms).await?;
+            }
+            FaultCommand::AwaitZeroLag { group, topic, timeout_ms } => {
+                let group = GroupId::new(group.as_str());
+                cluster.await_zero_lag(&group, &topic, timeout_ms.unwrap_or(TIMEOUT_MS)).await?;
+            }
             FaultCommand::Fault(request) => {
-                return Ok(json!({ "ok": true, "rule": self.rules()?.add(request)? }));
+                let rules = self.rules()?.clone();
+                let topic = match &request.topic {
+                    Some(name) => Some(cluster.topic(name).await?),
+                    None => None,
+                };
+                return Ok(json!({ "ok": true, "rule": rules.add(request, topic)? }));
             }
             FaultCommand::Hits { rule } => {
                 return Ok(json!({ "ok": true, "hits": self.rules()?.hits(rule)? }));

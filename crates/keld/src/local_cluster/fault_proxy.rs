@@ -23,28 +23,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::request_faults::{Action, FaultRules};
-use crate::embedded_node::NodePorts;
 
 /// Above the default `socket.request.max.bytes`, so that the node's limits decide.
 const FRAME_BYTES_MAX: usize = 256 << 20;
-
-/// The options that give `node` a listener on `upstream_port` and advertise the proxy for it.
-pub(super) fn listener_options(
-    node: &NodePorts,
-    upstream_port: u16,
-    proxy_port: u16,
-) -> Vec<(String, String)> {
-    let internal = format!("PLAINTEXT://127.0.0.1:{}", node.port);
-    let controller = format!("CONTROLLER://127.0.0.1:{}", node.controller_port);
-    let protocols = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT";
-    [
-        ("listeners", format!("{internal},{controller},PROXIED://127.0.0.1:{upstream_port}")),
-        ("advertised.listeners", format!("{internal},PROXIED://127.0.0.1:{proxy_port}")),
-        ("listener.security.protocol.map", protocols.to_owned()),
-    ]
-    .map(|(name, value)| (name.to_owned(), value))
-    .into()
-}
 
 /// Starts a proxy for the listener on `upstream_port`, and returns the proxy's port.
 pub(super) async fn start(env: &Env, upstream_port: u16, rules: FaultRules) -> anyhow::Result<u16> {
@@ -98,7 +79,7 @@ async fn relay(
         };
         let has_response = !matches!(&request, Request::Produce(produce) if produce.acks == 0);
 
-        let action = rules.hit(preamble.api_key, preamble.header.client_id.as_deref());
+        let action = rules.hit(preamble.api_key, preamble.header.client_id.as_deref(), &request);
         match action {
             Some(Action::Error(code)) if has_response => {
                 let response = error_response(request, code).context("no error response")?;

@@ -5,23 +5,32 @@
 
 use std::fs::{self, DirBuilder};
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use keld_cli::StopSignals;
 use keld_client::{GroupId, TransactionalId};
 use keld_env::Env;
 use keld_env::os::free_port;
+use keld_ops::sql_process::{self, INSTALL_HINT};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Serialize;
+use tokio::net::TcpStream;
 
+use super::client_security::ClientSecurity;
 use super::fault_commands::FaultCommands;
 use super::request_faults::FaultRules;
-use super::{LocalCluster, NodeProcess, OPTION_HTTP, OPTION_REGISTRY, POLL_INTERVAL, fault_proxy};
+use super::{
+    LocalCluster, NodeProcess, OPTION_HTTP, OPTION_REGISTRY, POLL_INTERVAL, START_BACKOFF,
+    START_TIMEOUT, fault_proxy,
+};
 use crate::command_output::print_result;
+use crate::embedded_node::NodePorts;
 
 /// The version of the ready line. Added fields do not change it.
 const CONTRACT_VERSION: u32 = 1;
@@ -33,6 +42,9 @@ const OWN_OPTIONS: [&str; 6] =
 /// The group and transactional ID whose coordinators must answer before the fixture is ready.
 const PROBE_ID: &str = "keld-fixture";
 
+/// The timeout of one admin call of a command. Half of it is spent on a node that is paused.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The settings of a throwaway cluster.
 #[derive(Debug)]
 pub(crate) struct Fixture {
@@ -42,6 +54,12 @@ pub(crate) struct Fixture {
     pub(crate) seed: Option<PathBuf>,
     /// Whether clients connect through proxies that can inject request faults.
     pub(crate) has_request_faults: bool,
+    /// Whether clients connect with TLS.
+    pub(crate) has_tls: bool,
+    /// Whether clients authenticate with SASL.
+    pub(crate) has_sasl: bool,
+    /// Whether `keld-sql` runs views and accepts PostgreSQL clients.
+    pub(crate) has_sql: bool,
     /// The program to run and its arguments. Without one, standard input controls the fixture.
     pub(crate) command: Vec<String>,
 }
@@ -54,6 +72,12 @@ struct ReadyLine {
     schema_registry_url: String,
     http_url: String,
     data_directory: PathBuf,
+    /// The listeners without TLS, SASL or request faults.
+    admin_bootstrap_servers: String,
+    #[serde(flatten)]
+    security: ClientSecurity,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sql_url: Option<String>,
     nodes: Vec<NodeAddresses>,
 }
 
@@ -69,6 +93,7 @@ struct NodeAddresses {
 struct RunningFixture {
     cluster: LocalCluster,
     processes: Vec<NodeProcess>,
+    sql: Option<Subprocess>,
 }
 
 /// A child process that is killed when it is dropped.
@@ -93,7 +118,8 @@ impl Fixture {
         }
 
         print_result(format_args!("{}\n", serde_json::to_string(&ready)?))?;
-        let commands = FaultCommands { env: &env, processes: &mut running.processes, rules };
+        let admin = running.cluster.admin(&env, ADMIN_TIMEOUT);
+        let commands = FaultCommands { env: &env, admin, processes: &mut running.processes, rules };
         tokio::select! {
             served = commands.serve() => served?,
             () = stop.received() => {}
@@ -112,7 +138,7 @@ impl Fixture {
             .mode(0o700)
             .create(&directory)
             .with_context(|| format!("cannot create {}; check TMPDIR", directory.display()))?;
-        Ok(RunningFixture { cluster, processes: Vec::new() })
+        Ok(RunningFixture { cluster, processes: Vec::new(), sql: None })
     }
 
     /// Starts the nodes, waits until every service answers, and applies the seed.
@@ -122,24 +148,28 @@ impl Fixture {
         running: &mut RunningFixture,
         rules: Option<&FaultRules>,
     ) -> anyhow::Result<ReadyLine> {
-        let RunningFixture { cluster, processes } = running;
+        let RunningFixture { cluster, processes, sql } = running;
+        let security = self.secure(env, cluster).await?;
         let mut client_ports = Vec::new();
         for node in &cluster.all_ports {
-            let Some(rules) = rules else {
+            if rules.is_none() && security.is_plaintext() {
                 client_ports.push(node.port);
                 continue;
+            }
+            let port = free_port()?;
+            let advertised_port = match rules {
+                Some(rules) => fault_proxy::start(env, port, rules.clone()).await?,
+                None => port,
             };
-            let upstream_port = free_port()?;
-            let proxy_port = fault_proxy::start(env, upstream_port, rules.clone()).await?;
-            let options = fault_proxy::listener_options(node, upstream_port, proxy_port);
+            let options = client_listener(node, security.security_protocol, port, advertised_port);
             cluster.node_options.insert(node.id, options);
-            client_ports.push(proxy_port);
+            client_ports.push(advertised_port);
         }
 
         let began = env.clock.monotonic();
         *processes = cluster.start(env)?;
         cluster.await_cluster(env, processes, began).await?;
-        let admin = cluster.admin(env, super::START_TIMEOUT);
+        let admin = cluster.admin(env, START_TIMEOUT);
         admin.list_group_offsets(&GroupId::new(PROBE_ID), None).await?;
         admin.describe_transactions(&[TransactionalId::new(PROBE_ID)]).await?;
         for process in &mut *processes {
@@ -147,7 +177,15 @@ impl Fixture {
             process.await_url(env, &url).await?;
         }
         if let Some(seed) = &self.seed {
-            apply(env, seed, &cluster.bootstrap()).await?;
+            let bootstrap = cluster.bootstrap();
+            let applied = run_keld(env, &["apply", "-b", &bootstrap, "--folder"], seed).await;
+            applied.with_context(|| format!("--seed {} could not be applied", seed.display()))?;
+        }
+        let mut sql_url = None;
+        if self.has_sql {
+            let port = free_port()?;
+            *sql = Some(start_sql(env, cluster, port).await?);
+            sql_url = Some(format!("postgresql://127.0.0.1:{port}/keld"));
         }
 
         let addresses = |(process, port): (&NodeProcess, u16)| NodeAddresses {
@@ -165,13 +203,35 @@ impl Fixture {
             schema_registry_url: first.schema_registry_url.clone(),
             http_url: first.http_url.clone(),
             data_directory: cluster.directory.clone(),
+            admin_bootstrap_servers: cluster.bootstrap(),
+            security,
+            sql_url,
             nodes,
         })
+    }
+
+    /// Creates the certificates and the user that clients need, and adds them to `cluster`.
+    async fn secure(
+        &self,
+        env: &Env,
+        cluster: &mut LocalCluster,
+    ) -> anyhow::Result<ClientSecurity> {
+        let certificates = self.has_tls.then(|| cluster.directory.join("certs"));
+        if let Some(directory) = &certificates {
+            run_keld(env, &["cert", "--dir"], directory).await?;
+        }
+
+        let security = ClientSecurity::new(env, certificates.as_deref(), self.has_sasl);
+        // First, so that --override wins.
+        cluster.options.splice(..0, security.options());
+        cluster.user = security.user();
+        Ok(security)
     }
 }
 
 impl Drop for RunningFixture {
     fn drop(&mut self) {
+        self.sql = None;
         self.processes.iter_mut().for_each(NodeProcess::kill);
         if let Err(error) = fs::remove_dir_all(&self.cluster.directory) {
             tracing::warn!("cannot remove {}: {error}", self.cluster.directory.display());
@@ -205,14 +265,53 @@ impl Drop for Subprocess {
     }
 }
 
-async fn apply(env: &Env, seed: &Path, bootstrap: &str) -> anyhow::Result<()> {
+/// The options that give `node` a listener for clients on `port`.
+fn client_listener(
+    node: &NodePorts,
+    protocol: &str,
+    port: u16,
+    advertised_port: u16,
+) -> Vec<(String, String)> {
+    let internal = format!("PLAINTEXT://127.0.0.1:{}", node.port);
+    let controller = format!("CONTROLLER://127.0.0.1:{}", node.controller_port);
+    let protocols = format!("CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CLIENT:{protocol}");
+    [
+        ("listeners", format!("{internal},{controller},CLIENT://127.0.0.1:{port}")),
+        ("advertised.listeners", format!("{internal},CLIENT://127.0.0.1:{advertised_port}")),
+        ("listener.security.protocol.map", protocols),
+    ]
+    .map(|(name, value)| (name.to_owned(), value))
+    .into()
+}
+
+/// Runs a `keld` command whose last argument is `path`. Only its errors are shown.
+async fn run_keld(env: &Env, words: &[&str], path: &Path) -> anyhow::Result<()> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["apply", "-b", bootstrap, "--folder"]).arg(seed);
-    command.stdin(Stdio::null()).stdout(Stdio::null());
+    command.args(words).arg(path).stdin(Stdio::null()).stdout(Stdio::null());
 
     let status = Subprocess::spawn(&mut command)?.wait(env).await?;
-    ensure!(status.success(), "--seed {} could not be applied", seed.display());
+    ensure!(status.success(), "`keld {}` ended with {status}", words.join(" "));
     Ok(())
+}
+
+/// Starts `keld-sql`, and waits until it listens on `port`.
+async fn start_sql(env: &Env, cluster: &LocalCluster, port: u16) -> anyhow::Result<Subprocess> {
+    let mut command =
+        sql_process::command().ok().with_context(|| format!("--sql: {INSTALL_HINT}"))?;
+    command.args(["--serve", "--exit-with-parent", "-b", &cluster.bootstrap()]);
+    command.args(["--listen", &format!("127.0.0.1:{port}"), "--state-dir"]);
+    command.arg(cluster.directory.join("sql")).stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut server = Subprocess::spawn(&mut command)?;
+
+    let deadline = env.clock.monotonic() + START_TIMEOUT;
+    while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_err() {
+        if let Some(status) = server.0.try_wait()? {
+            bail!("keld-sql exited ({status})");
+        }
+        ensure!(env.clock.monotonic() < deadline, "keld-sql does not listen on port {port}");
+        env.clock.sleep_until(env.clock.monotonic() + START_BACKOFF).await;
+    }
+    Ok(server)
 }
 
 /// Runs `command` with the fixture's addresses, and returns its exit status as a shell would.
@@ -223,7 +322,7 @@ async fn wrap(
     mut stop: StopSignals,
 ) -> anyhow::Result<ExitCode> {
     command
-        .env("KELD_BOOTSTRAP_SERVERS", &ready.bootstrap_servers)
+        .env("KELD_BOOTSTRAP_SERVERS", &ready.admin_bootstrap_servers)
         .env("KAFKA_BOOTSTRAP_SERVERS", &ready.bootstrap_servers)
         .env("SCHEMA_REGISTRY_URL", &ready.schema_registry_url)
         .env("KELD_FIXTURE", serde_json::to_string(ready)?);

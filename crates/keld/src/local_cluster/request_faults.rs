@@ -4,8 +4,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use keld_client::TopicDescription;
 use keld_types::ErrorCode;
-use keld_wire::ApiKey;
+use keld_wire::{ApiKey, Request};
 use serde::Deserialize;
 
 /// Each request is compared with every rule, and a spent rule stays to report its hits.
@@ -17,6 +18,7 @@ const RULES_MAX: usize = 10_000;
 pub(super) struct FaultRequest {
     api: String,
     client_id: Option<String>,
+    pub(super) topic: Option<String>,
     count: Option<u32>,
     action: ActionName,
     error: Option<String>,
@@ -49,6 +51,7 @@ pub(super) enum Action {
 struct Rule {
     api: ApiKey,
     client_id: Option<String>,
+    topic: Option<TopicDescription>,
     action: Action,
     remaining: u32,
     hits: u32,
@@ -59,20 +62,28 @@ struct Rule {
 pub(super) struct FaultRules(Arc<Mutex<Vec<Rule>>>);
 
 impl FaultRules {
-    /// Adds a rule and returns its number.
-    pub(super) fn add(&self, request: FaultRequest) -> anyhow::Result<usize> {
+    /// Adds a rule and returns its number. `topic` describes the topic that `request` names.
+    pub(super) fn add(
+        &self,
+        request: FaultRequest,
+        topic: Option<TopicDescription>,
+    ) -> anyhow::Result<usize> {
         let mut apis = (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_code);
         let api = apis.find(|api| api.name().eq_ignore_ascii_case(&request.api));
         let api = api.with_context(|| {
             format!("unknown API `{}`: use Kafka's name, such as Produce or Fetch", request.api)
         })?;
         let action = request.action(api)?;
+        ensure!(
+            topic.is_none() || matches!(api, ApiKey::Produce | ApiKey::OffsetCommit),
+            "only Produce and OffsetCommit can be matched by `topic`; use `client_id`"
+        );
         let remaining = request.count.unwrap_or(1);
         ensure!(remaining > 0, "count must be at least 1");
 
         let mut rules = self.lock();
         ensure!(rules.len() < RULES_MAX, "a fixture takes {RULES_MAX} rules; start another");
-        rules.push(Rule { api, client_id: request.client_id, action, remaining, hits: 0 });
+        rules.push(Rule { api, client_id: request.client_id, topic, action, remaining, hits: 0 });
         Ok(rules.len() - 1)
     }
 
@@ -87,11 +98,17 @@ impl FaultRules {
     }
 
     /// Counts a request against the oldest rule that matches it, and returns that rule's action.
-    pub(super) fn hit(&self, api: ApiKey, client_id: Option<&str>) -> Option<Action> {
+    pub(super) fn hit(
+        &self,
+        api: ApiKey,
+        client_id: Option<&str>,
+        request: &Request,
+    ) -> Option<Action> {
         let mut rules = self.lock();
         let rule = rules.iter_mut().find(|rule| {
             let is_client = rule.client_id.is_none() || rule.client_id.as_deref() == client_id;
-            rule.remaining > 0 && rule.api == api && is_client
+            let is_topic = rule.topic.as_ref().is_none_or(|topic| has_topic(request, topic));
+            rule.remaining > 0 && rule.api == api && is_client && is_topic
         })?;
         rule.remaining -= 1;
         rule.hits += 1;
@@ -100,6 +117,20 @@ impl FaultRules {
 
     fn lock(&self) -> MutexGuard<'_, Vec<Rule>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether `request` has `topic`. Newer request versions give its ID in place of its name.
+fn has_topic(request: &Request, topic: &TopicDescription) -> bool {
+    let is_topic = |name: &str, id| name == topic.name.as_str() || topic.id.uuid() == id;
+    match request {
+        Request::Produce(produce) => {
+            produce.topic_data.iter().any(|it| is_topic(&it.name, it.topic_id))
+        }
+        Request::OffsetCommit(commit) => {
+            commit.topics.iter().any(|it| is_topic(&it.name, it.topic_id))
+        }
+        _ => false,
     }
 }
 

@@ -1,7 +1,7 @@
 //! `keld dev --fixture` and `keld dev -- COMMAND`: throwaway clusters and their faults.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{KELD, keld, text};
 
 /// A fixture as a test runner holds it. It ends when this value closes its standard input.
-struct Fixture {
+pub(crate) struct Fixture {
     child: Child,
     output: BufReader<ChildStdout>,
     ready: Value,
@@ -19,7 +19,10 @@ struct Fixture {
 
 impl Fixture {
     fn start(flags: &[&str]) -> Self {
-        let mut command = Command::new(KELD);
+        Self::spawn(&mut Command::new(KELD), flags)
+    }
+
+    pub(crate) fn spawn(command: &mut Command, flags: &[&str]) -> Self {
         command.args(["dev", "--fixture"]).args(flags).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("keld runs");
         let output = BufReader::new(child.stdout.take().expect("a pipe"));
@@ -41,7 +44,7 @@ impl Fixture {
     }
 
     #[track_caller]
-    fn run(&mut self, command: &Value) -> Value {
+    pub(crate) fn run(&mut self, command: &Value) -> Value {
         let answer = self.send(command);
         assert_eq!(answer["ok"], true, "{command}: {answer}");
         answer
@@ -60,7 +63,7 @@ impl Fixture {
     }
 
     #[track_caller]
-    fn output_of(&self, script: &str) -> String {
+    pub(crate) fn output_of(&self, script: &str) -> String {
         let output = self.shell(script);
         assert!(output.status.success(), "{script}: {}", text(&output.stderr));
         text(&output.stdout)
@@ -130,6 +133,8 @@ fn flags_that_a_fixture_cannot_honour_are_refused() {
         (&["--fixture", "--", "true"], "--fixture"),
         (&["--seed", "here"], "--fixture"),
         (&["--request-faults", "--", "true"], "--request-faults"),
+        (&["--tls"], "--fixture"),
+        (&["--fixture", "--tls", "--request-faults"], "--request-faults"),
         (&["--fixture", "--override", "log.dirs=here"], "log.dirs"),
     ] {
         let output = keld(&[&["dev"], flags].concat());
@@ -187,12 +192,90 @@ fn request_faults_hit_only_the_next_matching_requests() {
     assert_eq!(hits.map(|answer| answer["hits"].as_u64()), [Some(2), Some(1), Some(1)]);
     assert_eq!(fixture.output_of("$0 consume orders -o beginning -e"), "other\nretried\n");
 
+    fixture.output_of("$0 topic create bills -p 1");
+    fixture.run(&fault(json!({ "action": "error", "error": "INVALID_RECORD", "topic": "bills" })));
+    fixture.output_of("echo other | $0 produce orders");
+    assert!(!fixture.shell("echo refused | $0 produce bills").status.success());
+
     for fields in [
         json!({ "action": "error" }),
         json!({ "action": "error", "error": "NONE" }),
         json!({ "action": "disconnect", "delay_ms": 5 }),
-        json!({ "action": "disconnect", "topic": "orders" }),
+        json!({ "action": "disconnect", "topic": "absent" }),
     ] {
         assert_eq!(fixture.send(&fault(fields.clone()))["ok"], false, "{fields}");
     }
+}
+
+#[test]
+fn clients_of_a_secured_fixture_need_its_certificate_and_user() {
+    let fixture = Fixture::start(&["--tls", "--sasl"]);
+    let produce = |password: &str| {
+        let properties = [
+            ("security.protocol", fixture.field("security_protocol")),
+            ("ssl.ca.location", fixture.field("ca_file")),
+            ("sasl.mechanism", fixture.field("sasl_mechanism")),
+            ("sasl.username", fixture.field("sasl_username")),
+            ("sasl.password", password.to_owned()),
+        ];
+        let flags = properties.map(|(name, value)| format!(" -X '{name}={value}'")).concat();
+        fixture.shell(&format!("echo paid | $0 produce orders{flags}"))
+    };
+
+    assert_eq!(fixture.field("security_protocol"), "SASL_SSL");
+    let accepted = produce(&fixture.field("sasl_password"));
+    assert!(accepted.status.success(), "{}", text(&accepted.stderr));
+    assert!(!produce("wrong").status.success());
+
+    let admin = fixture.field("admin_bootstrap_servers");
+    assert_eq!(
+        fixture.output_of(&format!("$0 consume orders -b {admin} -o beginning -e")),
+        "paid\n"
+    );
+}
+
+#[test]
+fn sql_starts_on_request_and_ends_with_the_fixture() {
+    let mut fixture = Fixture::spawn(Command::new(KELD).stderr(Stdio::piped()), &["--sql"]);
+    let url = fixture.field("sql_url");
+    let address = url.split('/').nth(2).expect("an address");
+    assert!(TcpStream::connect(address).is_ok());
+
+    assert!(fixture.child.wait().expect("an exit status").success());
+    // This pipe ends with the last process that the SQL server has started.
+    let mut errors = String::new();
+    fixture.child.stderr.take().expect("a pipe").read_to_string(&mut errors).expect("its end");
+    assert!(TcpStream::connect(address).is_err(), "{errors}");
+    assert!(!Path::new(&fixture.field("data_directory")).exists());
+}
+
+#[test]
+fn commands_move_a_leader_and_wait_for_a_group() {
+    let mut fixture = Fixture::start(&["--nodes", "2"]);
+    fixture.output_of("$0 topic create orders -p 1; echo paid | $0 produce orders");
+    for node in [2, 1] {
+        let command =
+            json!({ "command": "move-leader", "topic": "orders", "partition": 0, "node": node });
+        fixture.run(&command);
+    }
+
+    let lag = |timeout_ms: u32| json!({ "command": "await-zero-lag", "group": "billing", "topic": "orders", "timeout_ms": timeout_ms });
+    let early = fixture.send(&lag(0));
+    assert!(early["error"].as_str().is_some_and(|it| it.contains("no offset")), "{early}");
+    fixture.output_of("$0 consume orders -g billing -o beginning -c 1");
+    fixture.run(&lag(30_000));
+
+    let mut command = Command::new(KELD);
+    command.args(["consume", "orders", "-g", "billing", "-b", &fixture.field("bootstrap_servers")]);
+    let mut consumer =
+        command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("keld runs");
+    let assigned = fixture.send(&json!({ "command": "await-assignment", "group": "billing" }));
+    // A killed consumer stays a member until its session expires.
+    consumer.kill().expect("killed");
+    consumer.wait().expect("an exit status");
+    assert_eq!(assigned["ok"], true, "{assigned}");
+
+    let evict = json!({ "command": "evict", "group": "billing" });
+    assert_eq!(fixture.run(&evict)["evicted"], 1);
+    assert_eq!(fixture.send(&evict)["ok"], false);
 }
