@@ -26,12 +26,20 @@ pub(crate) struct Roles {
 /// Starts the node, then the services that depend on it. `registry` configures the Schema
 /// Registry's HTTP listeners.
 pub(crate) async fn start(
-    properties: Properties,
+    mut properties: Properties,
     config: &NodeConfig,
     env: &Env,
     registry: &HttpConfig,
 ) -> anyhow::Result<Roles> {
     audit::check(config)?;
+    anyhow::ensure!(
+        config.socket.congestion_control.is_empty() || !keld_env::os::platform::is_portable(),
+        "keld.tcp.congestion.control is supported only on Linux: remove it"
+    );
+    // Every formatted directory has this file in lower case.
+    if keld_quorum::all_directories(config).iter().any(|dir| dir.join("META.PROPERTIES").exists()) {
+        properties.set("keld.topic.names.ignore.case", "true");
+    }
     let node = Node::start(properties, env.clone()).await?;
     audit::start(&node, env);
     let security = http_security(&node, env, registry);

@@ -19,6 +19,7 @@ mod multi_node_dev;
 mod no_side_effects;
 mod no_silent_success;
 mod operations_docs;
+mod portable;
 mod record_search;
 mod redrive;
 mod skip_record;

@@ -34,6 +34,33 @@ struct NewTopic {
     configs: ConfigMap,
 }
 
+/// Topic names by their lower-case form, for file systems on which `Orders-0` and `orders-0` are
+/// one directory.
+#[derive(Default)]
+struct Spellings(BTreeMap<String, String>);
+
+impl Spellings {
+    fn of(image: &ClusterImage) -> Self {
+        let mut spellings = Self::default();
+        image.topic_ids.keys().for_each(|name| spellings.add(name.as_str()));
+        spellings
+    }
+
+    fn add(&mut self, name: &str) {
+        self.0.insert(name.to_ascii_lowercase(), name.to_owned());
+    }
+
+    fn check(&self, name: &str) -> Result<(), ApiError> {
+        let Some(other) = self.0.get(&name.to_ascii_lowercase()).filter(|it| *it != name) else {
+            return Ok(());
+        };
+        let why = format!(
+            "Topic '{name}' collides with existing topic: {other}. The log directories ignore case."
+        );
+        Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, why))
+    }
+}
+
 impl Controller {
     pub(crate) fn create_topics(
         &self,
@@ -77,9 +104,15 @@ impl Controller {
         };
         let mut response = CreateTopicsResponse::default();
         let mut records = Vec::new();
+        let mut spellings = node.topics.names_ignore_case.then(|| Spellings::of(image));
         for topic in wanted {
-            match self.create_topic(image, &node, &normalized, topic, context) {
+            let checked = spellings.as_ref().map_or(Ok(()), |it| it.check(&topic.name));
+            let create = |()| self.create_topic(image, &node, &normalized, topic, context);
+            match checked.and_then(create) {
                 Ok(new) => {
+                    if let Some(spellings) = &mut spellings {
+                        spellings.add(&topic.name);
+                    }
                     records.extend(new.records);
                     let configs = Some(describe(&new.configs));
                     response.topics.push(CreatableTopicResult { configs, ..new.result });

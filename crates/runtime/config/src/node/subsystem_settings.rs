@@ -78,6 +78,8 @@ pub struct TopicCreationConfig {
     /// replica to Keld's internal topics, such as `_schemas`, if they have fewer replicas than
     /// this.
     pub internal_replicas_min: i32,
+    /// Whether topic names that differ only in case collide.
+    pub names_ignore_case: bool,
     /// Whether topics may be deleted.
     pub delete_topic_enable: bool,
     /// How long after its deletion a topic can still be undeleted, in milliseconds. With 0, a
@@ -94,6 +96,7 @@ impl TopicCreationConfig {
             num_partitions: parsed.int("num.partitions"),
             default_replication_factor: parsed.int("default.replication.factor"),
             internal_replicas_min: parsed.int("keld.internal.topics.min.replicas"),
+            names_ignore_case: parsed.boolean("keld.topic.names.ignore.case"),
             delete_topic_enable: parsed.boolean("delete.topic.enable"),
             delete_grace_ms: parsed.long("keld.topic.delete.grace.ms"),
             purged_ids: parsed.list(crate::undelete::Undelete::PURGED_IDS).to_vec(),
