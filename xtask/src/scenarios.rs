@@ -17,7 +17,7 @@ const DEFAULT: [&str; 7] = [
     "cluster::",
     "quorum::",
     "ecosystem_applications::",
-    "pipes::postgres_random_round_trips::",
+    "pipes::postgres_random_",
     "spark::",
     "security::overload::",
     "crash_recovery::",

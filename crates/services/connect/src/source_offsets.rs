@@ -8,8 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use keld_client::{Client, ClientError, ProducerRecord, SharedLog};
 use keld_pipes::Item;
+use keld_record::{RecordBatch, RecordError};
 use keld_transport::timer;
-use keld_types::{PartitionIndex, TopicName, TopicPartition};
+use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 use crate::config_store::make_topic;
@@ -143,36 +144,72 @@ pub(crate) async fn read(
     client: &Client,
     prefix: &str,
 ) -> Result<BTreeMap<String, Value>, ClientError> {
-    let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
-    let log = SharedLog::new(client, partition.clone());
-    let (mut next, end) = (log.start().await?, log.end().await?);
-    let mut known = BTreeMap::new();
-    while next < end {
-        let read = log.stored_batches(next).await?;
-        for batch in &read.batches {
-            let damaged = |error: keld_record::RecordError| ClientError::Records {
-                partition: partition.clone(),
-                offset: next,
-                reason: error.to_string(),
-            };
-            for record in batch.records().map_err(damaged)? {
-                let record = record.map_err(damaged)?;
-                let key = record.key.as_ref().map(|key: &Bytes| String::from_utf8_lossy(key));
-                let Some(name) = key.as_deref().and_then(|key| key.strip_prefix(prefix)) else {
-                    continue;
-                };
-                let value = record.value.and_then(|value| serde_json::from_slice(&value).ok());
-                match value {
-                    Some(value) => known.insert(name.to_owned(), value),
-                    None => known.remove(name),
-                };
-            }
-        }
-        if read.next == next {
-            // Wait for another pipe's open transaction to end.
-            timer::sleep(&*client.env().clock, RETRY_BACKOFF).await;
-        }
-        next = read.next;
+    let mut reader = PositionReader::new(client, prefix).await?;
+    reader.catch_up().await?;
+    Ok(reader.known)
+}
+
+/// Follows the committed source positions whose record keys start with a prefix.
+pub(crate) struct PositionReader {
+    client: Client,
+    log: SharedLog,
+    prefix: String,
+    next: Offset,
+    /// The positions, by their keys without the prefix.
+    pub(crate) known: BTreeMap<String, Value>,
+}
+
+fn partition() -> TopicPartition {
+    TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0))
+}
+
+impl PositionReader {
+    pub(crate) async fn new(client: &Client, prefix: &str) -> Result<Self, ClientError> {
+        let log = SharedLog::new(client, partition());
+        let next = log.start().await?;
+        let prefix = prefix.to_owned();
+        Ok(Self { client: client.clone(), log, prefix, next, known: BTreeMap::new() })
     }
-    Ok(known)
+
+    /// Waits up to `timeout` for a record that [`Self::catch_up`] has not read.
+    pub(crate) async fn wait(&self, timeout: Duration) -> Result<(), ClientError> {
+        self.log.read(self.next, timeout).await.map(drop)
+    }
+
+    /// Reads the topic to its current end.
+    pub(crate) async fn catch_up(&mut self) -> Result<(), ClientError> {
+        let end = self.log.end().await?;
+        while self.next < end {
+            let read = self.log.stored_batches(self.next).await?;
+            for batch in &read.batches {
+                self.apply(batch).map_err(|error| ClientError::Records {
+                    partition: partition(),
+                    offset: self.next,
+                    reason: error.to_string(),
+                })?;
+            }
+            if read.next == self.next {
+                // Wait for another pipe's open transaction to end.
+                timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
+            }
+            self.next = read.next;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, batch: &RecordBatch) -> Result<(), RecordError> {
+        for record in batch.records()? {
+            let record = record?;
+            let key = record.key.as_ref().map(|key: &Bytes| String::from_utf8_lossy(key));
+            let Some(name) = key.as_deref().and_then(|key| key.strip_prefix(&self.prefix)) else {
+                continue;
+            };
+            let value = record.value.and_then(|value| serde_json::from_slice(&value).ok());
+            match value {
+                Some(value) => self.known.insert(name.to_owned(), value),
+                None => self.known.remove(name),
+            };
+        }
+        Ok(())
+    }
 }

@@ -6,26 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use keld_client::{ConsumerConfig, RebalanceEvent};
-use keld_pipes::{PipeDirection, RestartBackoff, TOPIC};
+use keld_pipes::{PipeDirection, RestartBackoff};
 use keld_transport::timer;
 use keld_types::TopicName;
-use tokio_util::sync::CancellationToken;
 
-use crate::connector_traits::{SinkContext, Source, SourceContext, SourceFuture};
+use crate::connector_traits::{SinkContext, SourceContext};
 use crate::connector_types::{sink, source};
+use crate::leader_election::run_as_leader;
 use crate::lookup_table_loader::Lookups;
-use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, join};
+use crate::pipe_context::PipeContext;
 use crate::sink_runner::drain;
+use crate::sinks::postgres::ordered_runner;
 use crate::source_writer::SourceWriter;
 use crate::sources::file::with_topic_schema;
 use crate::task_scope::TaskScope;
 use crate::topic_copier;
 use crate::topic_patterns::TopicMatcher;
 use crate::worker_context::WorkerContext;
-
-/// The poll timeout of the consumer whose group membership elects the one node that runs a source.
-const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often the permissions of a pipe's owner are checked. Reads and writes check them too.
 const PERMISSION_INTERVAL: Duration = Duration::from_millis(500);
@@ -172,7 +169,8 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
             let PipeContext { place, pipe, report, .. } = job.clone();
             let ctx = SourceContext { place, pipe, options: options.clone(), writer, report };
             if source.is_single_node {
-                return run_as_leader(source, ctx, &job.end).await;
+                let start = move || (source.run)(ctx.clone());
+                return run_as_leader(job, &start, None).await;
             }
             tokio::select! {
                 biased;
@@ -189,6 +187,9 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
             };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
             let ctx = SinkContext { place, pipe, options: options.clone() };
+            if options.is("transactions") {
+                return Box::pin(ordered_runner::run(job, lookups, ctx)).await;
+            }
             let opened = async {
                 lookups.ready().await;
                 let _wait = job.report.wait_for_destination();
@@ -204,57 +205,4 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
             }
         }
     }
-}
-
-/// Runs a source that only one node may run at a time, for as long as this node is the leader. The
-/// leader is the member of the pipe's consumer group that is assigned the only partition of
-/// `__keld_pipes`.
-async fn run_as_leader(
-    source: Source,
-    ctx: SourceContext,
-    end: &CancellationToken,
-) -> Option<String> {
-    let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
-    let mut consumer = match join(&ctx.place.client, &ctx.pipe, topics, config) {
-        Ok(consumer) => consumer,
-        Err(error) => return Some(error.to_string()),
-    };
-    ctx.report.is("waiting", "another node runs the pipe");
-    let mut running: Option<SourceFuture> = None;
-    let mut group_wait = GroupWait::new(&ctx.report);
-    let ended = loop {
-        let run = async {
-            match &mut running {
-                Some(run) => run.await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            () = end.cancelled() => break None,
-            Err(reason) = run => break Some(reason),
-            polled = consumer.poll(POLL_TIMEOUT) => {
-                if let Err(error) = polled {
-                    break Some(error.to_string());
-                }
-            }
-        }
-        group_wait.update(&consumer);
-        for event in consumer.take_events() {
-            running = None;
-            if let RebalanceEvent::Assigned(partitions) = event {
-                // The partition serves only for leader election.
-                consumer.pause(&partitions).ok();
-                running = Some((source.run)(ctx.clone()));
-            }
-        }
-        match running {
-            Some(_) => ctx.report.is("running", ""),
-            None => ctx.report.is("waiting", "another node runs the pipe"),
-        }
-    };
-    drop(running);
-    // Leave the group, so that failover need not wait for the session timeout.
-    consumer.close(LEAVE_TIMEOUT).await.ok();
-    ended
 }

@@ -11,6 +11,7 @@
 mod backoff;
 pub mod big_integer;
 pub mod change_event;
+pub mod commit_order;
 mod csv_cell_types;
 pub mod csv_conversion;
 mod did_you_mean;

@@ -15,8 +15,10 @@ mod date_conversion;
 mod exact_values;
 mod oversized_rows;
 mod quoting;
+mod snapshot_cursor;
 mod table_shape;
 mod types;
+mod wal_reader;
 
 use std::collections::BTreeMap;
 
@@ -26,8 +28,12 @@ use serde_json::Value;
 
 pub use self::oversized_rows::oversized_row_error;
 pub use self::quoting::{identifier, literal, quoted};
+pub use self::snapshot_cursor::SnapshotCursor;
 pub use self::table_shape::{ColumnShape, Migration, TableShape};
 pub use self::types::{ArrayElement, Type};
+pub use self::wal_reader::{
+    Commit, IsUnread, WalBatch, WalEffect, WalError, WalMessage, WalPosition, WalReader,
+};
 use crate::change_event::{SNAPSHOT_EMPTY, UNCHANGED};
 use crate::pipe_record::{Item, Payload};
 

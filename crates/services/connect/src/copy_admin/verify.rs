@@ -228,11 +228,17 @@ impl CopyPair {
             // One query reads the whole table.
             (source.timeout, copy.timeout) = (None, None);
         }
+        // Inheritance children have their own topics, but a partitioned table has no rows itself.
+        let only = format!(
+            "SELECT 'ONLY' FROM pg_class WHERE oid = to_regclass({}) AND relkind <> 'p'",
+            literal(&source_name)
+        );
+        let only = source.value(&only).await?;
         let mut comparison = Comparison {
             client,
             pair: self,
             table,
-            source: ChecksumTable::new(source, &format!("ONLY {source_name}"), &columns),
+            source: ChecksumTable::new(source, &format!("{only} {source_name}"), &columns),
             copy: ChecksumTable::new(copy, &quoted(&name), &columns),
             suspects: Suspects::default(),
             progress,

@@ -5,13 +5,16 @@
 //!
 //! A record that violates a foreign key is deferred, because the row that it needs may be in another
 //! partition. So is the insert event of a key change that needs the old row's TOAST values. After
-//! `sink.foreign.key.wait.ms` such a record goes to the dead-letter topic.
+//! `sink.foreign.key.wait.ms` such a record goes to the dead-letter topic. With
+//! `sink.transactions=true`, `ordered_runner` writes in commit order instead, and nothing waits.
 
 mod bisection;
 mod copy_state;
+pub(crate) mod ordered_runner;
 mod review;
 mod tables;
 mod target;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -80,7 +83,7 @@ const KIND: Kind = Kind {
             name: "truncate",
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
-            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition",
+            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition, or sink.transactions=true",
         },
         Setting {
             name: "snapshot.delete",
@@ -95,10 +98,16 @@ const KIND: Kind = Kind {
             about: "whether the pipe stops at a value of a postgres source that its column would round, or only warns of the column",
         },
         Setting {
+            name: "transactions",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether to apply the transactions of a source with source.transactions=true whole and in commit order, on one node, without foreign key checks and ordinary triggers",
+        },
+        Setting {
             name: "foreign.key.wait.ms",
             default: Some("300000"),
             form: SettingType::Number(0, 86_400_000),
-            about: "how long a record that violates a foreign key, or needs the old row of a key change, waits for other records, in milliseconds",
+            about: "how long a record that violates a foreign key, or needs the old row of a key change, waits for other records, in milliseconds; with sink.transactions=true, no record waits",
         },
     ],
 };
@@ -130,6 +139,8 @@ struct PostgresSink {
     applies_truncate: bool,
     /// The setting `sink.snapshot.delete`.
     applies_snapshots: bool,
+    /// The setting `sink.transactions`.
+    is_transactional: bool,
     is_exact: bool,
     foreign_key_wait: Duration,
     /// For each partition with a record postponed by a foreign key violation: the record's offset,
@@ -149,46 +160,54 @@ struct PostgresSink {
 }
 
 fn open(ctx: SinkContext) -> SinkFuture {
-    let config = PgConfig::new(&ctx.place.folders, &ctx.options);
-    let sink = |config| PostgresSink {
-        env: ctx.place.env.clone(),
-        client: ctx.place.client.clone(),
-        pipe: ctx.pipe.name.clone(),
-        group: group_id(&ctx.pipe),
-        config,
-        table: ctx.options.text("table").to_owned(),
-        from: match &ctx.pipe.way {
-            PipeDirection::Out { from, .. } => from.clone(),
-            PipeDirection::In { .. } => Vec::new(),
-        },
-        connection: None,
-        topics: BTreeMap::new(),
-        creates_tables: ctx.options.is("auto.create"),
-        has_moved_rows: false,
-        has_stale_rows: false,
-        applies_truncate: ctx.options.is("truncate"),
-        applies_snapshots: ctx.options.is("snapshot.delete"),
-        is_exact: ctx.options.is("exact"),
-        foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
-        waiting: BTreeMap::new(),
-        targets: BTreeMap::new(),
-        written: BTreeMap::new(),
-        snapshot_rows_at: BTreeMap::new(),
-        snapshot_ends: BTreeMap::new(),
-        review_at: Monotonic::default(),
-        difference: None,
-    };
-    let sink = config.map(|config| Box::new(sink(config)) as Box<dyn Sink>);
+    let sink = PostgresSink::new(&ctx).map(|sink| Box::new(sink) as Box<dyn Sink>);
     Box::pin(std::future::ready(sink))
 }
 
 impl PostgresSink {
+    fn new(ctx: &SinkContext) -> Result<Self, String> {
+        Ok(Self {
+            env: ctx.place.env.clone(),
+            client: ctx.place.client.clone(),
+            pipe: ctx.pipe.name.clone(),
+            group: group_id(&ctx.pipe),
+            config: PgConfig::new(&ctx.place.folders, &ctx.options)?,
+            table: ctx.options.text("table").to_owned(),
+            from: match &ctx.pipe.way {
+                PipeDirection::Out { from, .. } => from.clone(),
+                PipeDirection::In { .. } => Vec::new(),
+            },
+            connection: None,
+            topics: BTreeMap::new(),
+            creates_tables: ctx.options.is("auto.create"),
+            has_moved_rows: false,
+            has_stale_rows: false,
+            applies_truncate: ctx.options.is("truncate"),
+            applies_snapshots: ctx.options.is("snapshot.delete"),
+            is_transactional: ctx.options.is("transactions"),
+            is_exact: ctx.options.is("exact"),
+            foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
+            waiting: BTreeMap::new(),
+            targets: BTreeMap::new(),
+            written: BTreeMap::new(),
+            snapshot_rows_at: BTreeMap::new(),
+            snapshot_ends: BTreeMap::new(),
+            review_at: Monotonic::default(),
+            difference: None,
+        })
+    }
+
     async fn connected(&mut self) -> Result<PgConnection, String> {
         if let Some(connection) = self.connection.take() {
             return Ok(connection);
         }
         let mut connection = PgConnection::open(&self.env, &self.config, false).await?;
         connection.rows("SET lock_timeout = '30s'").await?;
+        if self.is_transactional {
+            let privilege = "SET ON PARAMETER session_replication_role";
+            let set = connection.rows(transactions::REPLICA_ROLE).await;
+            set.map_err(|error| self.config.suggest_grant(error, privilege))?;
+        }
         connection.timeout = Some(STATEMENT_TIMEOUT);
         tables::create(&mut connection, &self.config, "keld_offsets", OFFSETS).await?;
         Ok(connection)
@@ -223,6 +242,19 @@ impl PostgresSink {
 
     fn deletes_stale_rows(&self, topic: &TopicName) -> bool {
         self.applies_snapshots && !self.shares_table(topic)
+    }
+
+    async fn create_moved_rows(
+        &mut self,
+        connection: &mut PgConnection,
+        target: &TargetTable,
+        items: &[Item],
+    ) -> Result<(), String> {
+        if !self.has_moved_rows && target.needs_moved_rows(items) {
+            tables::create(connection, &self.config, "keld_moved_rows", CREATE_MOVED_ROWS).await?;
+            self.has_moved_rows = true;
+        }
+        Ok(())
     }
 
     async fn create_stale_rows(&mut self, connection: &mut PgConnection) -> Result<(), String> {
@@ -329,10 +361,7 @@ impl PostgresSink {
             let refused = new_table::unreadable(&batch.items);
             return Ok(Some(WriteOutcome { refused, ..WriteOutcome::default() }));
         };
-        if !self.has_moved_rows && target.needs_moved_rows(&batch.items) {
-            tables::create(connection, &self.config, "keld_moved_rows", CREATE_MOVED_ROWS).await?;
-            self.has_moved_rows = true;
-        }
+        self.create_moved_rows(connection, &target, &batch.items).await?;
         let (id, _) = self.topics.get(topic).cloned().unwrap_or_default();
         let place = format!(
             "pipe = {} AND topic = {} AND part = {partition}",

@@ -12,6 +12,8 @@
 mod checkpoint;
 pub(crate) mod cleanup;
 mod ddl_event_trigger;
+mod failover;
+mod key_ranges;
 mod migrations;
 pub(crate) mod preflight;
 mod privileges;
@@ -26,10 +28,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use keld_client::Client;
-use keld_pipes::postgres::PgOutputDecoder;
+use keld_pipes::postgres::{PgOutputDecoder, WalPosition};
 use keld_pipes::{Item, Kind, Options, Setting, SettingType};
 
-use self::checkpoint::{Checkpoint, SlotClaim, StoredState, WalPosition};
+use self::checkpoint::{Checkpoint, SlotClaim, StoredState};
 use self::publications::Publications;
 use self::slot::{OwnerLabel, Slot, SlotSnapshot};
 use self::snapshot::SnapshotReader;
@@ -81,6 +83,30 @@ const KIND: Kind = Kind {
             default: Some("false"),
             form: SettingType::Word(&["true", "false"]),
             about: "whether a delete event has zero or an empty value, as in Debezium, instead of null for each NOT NULL column that PostgreSQL does not send",
+        },
+        Setting {
+            name: "transactions",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether records get the header __keld.order, which a sink with sink.transactions=true needs",
+        },
+        Setting {
+            name: "partitions",
+            default: Some("leaf"),
+            form: SettingType::Word(&["leaf", "root"]),
+            about: "whether each partition of a partitioned table has its own topic, or all have that of the table",
+        },
+        Setting {
+            name: "slot.failover",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether to make the replication slot a failover slot, which PostgreSQL 17 synchronizes to standbys",
+        },
+        Setting {
+            name: "snapshot.rows",
+            default: Some("0"),
+            form: SettingType::Number(0, 1_000_000_000),
+            about: "how many rows of a table with an integer or UUID key a snapshot reads before it stores its progress and streams changes; 0 reads each table whole",
         },
         Setting {
             name: "snapshot.migrations",
@@ -154,6 +180,7 @@ impl<'a> Session<'a> {
             cluster: cluster.ok_or("the cluster has not reported its id")?,
             tables: options.list("tables").map(str::to_owned).collect(),
             is_adopted: false,
+            is_by_root: options.text("partitions") == "root",
         };
         let mut control = PgConnection::open(env, &config, false).await?;
         control.rows(CONTROL_SETTINGS).await?;
@@ -168,7 +195,9 @@ impl<'a> Session<'a> {
         let mut publications =
             Publications::open(&mut control, &mut checkpoint, &slot.name, owner).await?;
         let claim = SlotClaim { publications: publications.created(&mut control).await?, ..claim };
-        if checkpoint.claim.replace(claim.clone()) != Some(claim) {
+        if checkpoint.claim.replace(claim.clone()) != Some(claim)
+            || checkpoint.has_unsaved_entries()
+        {
             checkpoint.save().await?;
         }
         if let Some(warning) = checkpoint.reset_warning.take() {
@@ -188,6 +217,7 @@ impl<'a> Session<'a> {
         let requests = PipeStore::new(&ctx.place.client);
         let mut session =
             Self { config, control, checkpoint, slot, publications, changes, requests };
+        session.enable_failover().await?;
         session.detect_migrations().await?;
         Ok(session)
     }
@@ -225,6 +255,7 @@ impl<'a> Session<'a> {
             }
             created => created?,
         };
+        self.enable_failover().await?;
         // If the snapshot is interrupted, the slot still has the deletes of the rows written so far.
         let tables = system_catalogs::tables(&mut self.control, self.publications.scope()).await?;
         self.checkpoint.pending =
@@ -233,19 +264,18 @@ impl<'a> Session<'a> {
         self.checkpoint.save().await?;
         let (config, changes, publications) = (&self.config, &self.changes, &self.publications);
         let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };
-        match reader.read(&mut self.checkpoint, None).await {
-            Ok(postponed) => self.checkpoint.pending = postponed,
-            Err(error) if self.checkpoint.has_snapshot_rows => return Err(error),
+        match reader.read(&mut self.checkpoint).await {
+            Ok(_) => Ok(()),
+            Err(error) if self.checkpoint.has_snapshot_rows => Err(error),
             Err(error) => {
                 // The next attempt creates a new slot. Until then this one would only retain WAL.
                 drop(snapshot);
                 (self.checkpoint.position, self.checkpoint.pending) = Default::default();
                 self.checkpoint.save().await?;
                 self.slot.remove(env, &mut self.control).await.ok();
-                return Err(error);
+                Err(error)
             }
         }
-        self.checkpoint.save().await
     }
 
     /// Writes the existing rows of the PostgreSQL tables that still need a snapshot to topics.
@@ -258,12 +288,13 @@ impl<'a> Session<'a> {
         if !self.stream(StreamEnd::Lsn(snapshot.lsn)).await? {
             return Ok(true);
         }
-        let pending = self.checkpoint.pending.clone();
         let (config, changes, publications) = (&self.config, &self.changes, &self.publications);
         let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };
-        self.checkpoint.pending = reader.read(&mut self.checkpoint, Some(&pending)).await?;
-        self.checkpoint.migrated.retain(|oid| self.checkpoint.pending.contains(oid));
-        self.checkpoint.save().await?;
-        Ok(self.checkpoint.pending.is_empty())
+        let is_paused = reader.read(&mut self.checkpoint).await?;
+        if is_paused {
+            // The stream between two parts may be too short for a tick.
+            self.maintain().await?;
+        }
+        Ok(is_paused || self.checkpoint.pending.is_empty())
     }
 }

@@ -13,6 +13,9 @@ pub struct TableShape {
     pub file: u32,
     /// The columns, in order.
     pub columns: Vec<ColumnShape>,
+    /// The OID and `relfilenode` of each partition, if the table is published as their root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<Vec<(u32, u32)>>,
 }
 
 /// A row of `pg_attribute`.
@@ -51,6 +54,12 @@ pub enum Migration {
     /// Records have other key columns than before.
     #[error("the key was changed")]
     KeyChanged,
+    /// A partitioned table has gained or lost the rows of a partition.
+    #[error("a partition was attached, detached, truncated or rewritten")]
+    PartitionChanged,
+    /// A transaction may have given two rows the same key for a moment.
+    #[error("rows swapped or shifted a deferrable key")]
+    KeyShared,
 }
 
 impl TableShape {
@@ -61,6 +70,10 @@ impl TableShape {
         }
         if let Some(gone) = old.columns.iter().find(|it| self.column(it).is_none()) {
             return Some(Migration::ColumnRemoved(gone.name.clone()));
+        }
+
+        if !old.partitions_not_in(self).is_empty() {
+            return Some(Migration::PartitionChanged);
         }
 
         // `TRUNCATE`, `CLUSTER` and `VACUUM FULL` also rewrite a table, but alter no column.
@@ -82,6 +95,13 @@ impl TableShape {
 
         let has_new_key = self.key().next().is_some() && self.key().ne(old.key());
         has_new_key.then_some(Migration::KeyChanged)
+    }
+
+    /// The OIDs of the partitions that `other` lacks, or has with another file.
+    pub fn partitions_not_in(&self, other: &Self) -> Vec<u32> {
+        let Some(others) = &other.partitions else { return Vec::new() };
+        let missing = self.partitions.iter().flatten().filter(|it| !others.contains(it));
+        missing.map(|(oid, _)| *oid).collect()
     }
 
     fn column(&self, like: &ColumnShape) -> Option<&ColumnShape> {

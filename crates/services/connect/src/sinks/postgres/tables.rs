@@ -123,14 +123,17 @@ pub(super) async fn alter_statement(
     let mut actions = Vec::new();
     let mut types = Vec::new();
     for wanted in new_table::columns_for(items, source) {
-        let Some(captured) = source.iter().find(|it| it.name == wanted.name) else { continue };
+        let captured = source.iter().find(|it| it.name == wanted.name);
+        let is_wider =
+            |it: &TargetColumn| captured.is_some_and(|from| from.of.is_wider_than(it.of));
         let name = identifier(&wanted.name);
         actions.push(match columns.iter().find(|column| column.name == wanted.name) {
-            None => format!("ADD COLUMN IF NOT EXISTS {name}"),
-            Some(it) if it.writable == Writable::Always && captured.of.is_wider_than(it.of) => {
+            // The source table may have lost the column since these records were written.
+            None if !source.is_empty() => format!("ADD COLUMN IF NOT EXISTS {name}"),
+            Some(it) if it.writable == Writable::Always && is_wider(it) => {
                 format!("ALTER COLUMN {name} TYPE")
             }
-            Some(_) => continue,
+            _ => continue,
         });
         types.push(wanted.of);
     }
@@ -164,14 +167,16 @@ pub(super) async fn create(
     table: &str,
     statement: &str,
 ) -> Result<(), String> {
-    let Err(error) = connection.attempt(statement).await? else { return Ok(()) };
+    // This comes first, because an error ends an open transaction.
     let schema = match table.split_once('.') {
         Some((schema, _)) => identifier(schema),
         None => {
             connection.value("SELECT quote_ident(coalesce(current_schema(), 'public'))").await?
         }
     };
-    Err(config.suggest_grant(error, &format!("USAGE, CREATE ON SCHEMA {schema}")))
+    let created = connection.attempt(statement).await?;
+    created
+        .map_err(|error| config.suggest_grant(error, &format!("USAGE, CREATE ON SCHEMA {schema}")))
 }
 
 /// Returns a warning for each missing table and each missing privilege of a sink for `topics`.

@@ -67,6 +67,9 @@ impl PostgresSink {
                 Ok(()) => {
                     tracing::info!(pipe = self.pipe, statement = alter, "altered table {name}")
                 }
+                Err(error) if self.is_transactional => {
+                    return Err(format!("cannot alter table {name}: {error}"));
+                }
                 Err(error) => tracing::warn!(pipe = self.pipe, error, "cannot alter table {name}"),
             }
         }

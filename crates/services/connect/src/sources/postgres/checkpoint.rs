@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_pipes::Item;
 use keld_pipes::change_event::{SNAPSHOT, SNAPSHOT_CONTINUES};
-use keld_pipes::postgres::{Table, TableShape};
+use keld_pipes::commit_order::{COUNTER_KEY, OrderCounter};
+use keld_pipes::postgres::{SnapshotCursor, Table, TableShape, WalBatch, WalPosition};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,30 +25,6 @@ const SOURCE_KEY: &str = "source";
 /// The prefix of the keys under which the source stores each table's [`TableShape`], by its name.
 const SHAPE_PREFIX: &str = "shape/";
 
-/// The position in PostgreSQL's WAL up to which changes have been written to topics.
-#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
-pub(super) struct WalPosition {
-    /// The LSN up to which changes are in topics: all PostgreSQL transactions that committed before
-    /// it are fully written.
-    pub(super) end: u64,
-    /// The commit LSN of the PostgreSQL transaction whose changes are only partly written to
-    /// topics.
-    pub(super) at: u64,
-    /// How many changes of the partly written PostgreSQL transaction are already in topics.
-    pub(super) changes: u64,
-    /// The last PostgreSQL transaction that had changes and was fully written to topics. Earlier
-    /// Keld releases did not store it.
-    #[serde(default)]
-    pub(super) last: Option<Commit>,
-}
-
-/// Identifies a PostgreSQL transaction, even across a restore that makes the server reuse LSNs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Commit {
-    pub(super) lsn: u64,
-    pub(super) time_ms: i64,
-}
-
 /// The replication slot, server and pending snapshots of the `postgres` source, as stored under
 /// [`SOURCE_KEY`].
 #[derive(Default, Serialize, Deserialize)]
@@ -61,6 +38,8 @@ pub(super) struct SourceRecord {
     pub(super) pending: BTreeSet<u32>,
     migrated: BTreeSet<u32>,
     rereads: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    cursors: Vec<(u32, SnapshotCursor)>,
 }
 
 /// The state that a `postgres` source has stored in `__keld_pipe_positions`: its WAL position and
@@ -110,8 +89,12 @@ pub(super) struct Checkpoint<'a> {
     pub(super) pending: BTreeSet<u32>,
     /// Those of the `pending` tables that need the snapshot only because of a migration or a resync.
     pub(super) migrated: BTreeSet<u32>,
+    /// How far the snapshot has read those of the `pending` tables that it reads in parts.
+    pub(super) cursors: BTreeMap<u32, SnapshotCursor>,
+    /// Numbers the records if the pipe has `source.transactions=true`.
+    order: Option<OrderCounter>,
     /// The meaning of `source.snapshot.migrations=auto`: false if an earlier release ran the pipe.
-    pub(super) rereads_by_default: bool,
+    rereads_by_default: bool,
     /// The shape of each table at the last check for migrations, by its quoted name.
     pub(super) shapes: BTreeMap<String, TableShape>,
     /// How many times tables have been added to `pending`, the set that needs a snapshot. A
@@ -129,9 +112,9 @@ pub(super) struct Checkpoint<'a> {
     pub(super) stall_warning: Option<String>,
     /// The stored name and columns of each captured PostgreSQL table, by topic.
     tables: BTreeMap<String, CapturedTable>,
-    /// Updates to `tables` and `shapes` that are not stored yet. They are part of the next
+    /// Updates to `tables`, `shapes` and `order` that are not stored yet. They are part of the next
     /// transaction.
-    unsaved_tables: Vec<Position>,
+    unsaved: Vec<Position>,
 }
 
 impl<'a> Checkpoint<'a> {
@@ -149,6 +132,12 @@ impl<'a> Checkpoint<'a> {
         let shape = |(key, shape): (&String, &Value)| {
             Some((key.strip_prefix(SHAPE_PREFIX)?.to_owned(), TableShape::deserialize(shape).ok()?))
         };
+        let counter = stored.get(COUNTER_KEY).and_then(|it| OrderCounter::deserialize(it).ok());
+        let order = counter.unwrap_or_else(|| OrderCounter::new(ctx.place.env.clock.wall_ms()));
+        let order = ctx.options.is("transactions").then_some(order);
+        let changed =
+            (order != counter).then(|| (COUNTER_KEY.to_owned(), order.as_ref().map(to_value)));
+
         Ok(Self {
             ctx,
             positions,
@@ -157,6 +146,8 @@ impl<'a> Checkpoint<'a> {
             split_lsn: source.split,
             pending: source.pending,
             migrated: source.migrated,
+            cursors: source.cursors.into_iter().collect(),
+            order,
             rereads_by_default: source.rereads || stored.is_empty(),
             shapes: stored.iter().filter_map(shape).collect(),
             snapshot_requests: 0,
@@ -165,7 +156,7 @@ impl<'a> Checkpoint<'a> {
             reset_warning: None,
             stall_warning: None,
             tables: stored.iter().filter_map(table).collect(),
-            unsaved_tables: Vec::new(),
+            unsaved: Vec::from_iter(changed),
         })
     }
 
@@ -218,6 +209,11 @@ impl<'a> Checkpoint<'a> {
         }
     }
 
+    /// Whether a repeated snapshot of `topic` has begun and not ended.
+    pub(super) fn is_snapshot_open(&self, topic: &str) -> bool {
+        self.tables.get(topic).is_some_and(|table| table.is_snapshot_open)
+    }
+
     /// Writes the last record of a repeated snapshot, which tells sinks that it is complete.
     pub(super) async fn end_repeated_snapshot(&mut self, last: Item) -> Result<(), String> {
         if let Some(table) = self.tables.remove(&last.topic) {
@@ -251,12 +247,12 @@ impl<'a> Checkpoint<'a> {
     }
 
     fn store_table(&mut self, topic: &str, table: CapturedTable) {
-        self.unsaved_tables.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&table))));
+        self.unsaved.push((format!("{KEY_PREFIX}{topic}"), Some(to_value(&table))));
         self.tables.insert(topic.to_owned(), table);
     }
 
     pub(super) fn store_shape(&mut self, name: String, shape: TableShape) {
-        self.unsaved_tables.push((format!("{SHAPE_PREFIX}{name}"), Some(to_value(&shape))));
+        self.unsaved.push((format!("{SHAPE_PREFIX}{name}"), Some(to_value(&shape))));
         self.shapes.insert(name, shape);
     }
 
@@ -273,24 +269,29 @@ impl<'a> Checkpoint<'a> {
         items
     }
 
+    /// Writes `items` and the unsaved entries in one Kafka transaction. `boundary` is that of a
+    /// [`WalBatch`].
+    async fn commit(&mut self, items: Vec<Item>, boundary: Option<usize>) -> Result<(), String> {
+        let mut items = self.with_snapshot_ids(items);
+        if let Some(counter) = &mut self.order {
+            counter.number(&mut items, boundary);
+            self.unsaved.push((COUNTER_KEY.to_owned(), Some(to_value(&*counter))));
+        }
+        self.positions.write(self.ctx, items, std::mem::take(&mut self.unsaved)).await
+    }
+
     /// Writes snapshot rows to topics without changing the stored WAL position or other source state.
     pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
         self.has_snapshot_rows = true;
-        let items = self.with_snapshot_ids(items);
-        self.positions.write(self.ctx, items, std::mem::take(&mut self.unsaved_tables)).await
+        let boundary = Some(items.len());
+        self.commit(items, boundary).await
     }
 
     /// Writes change records and the WAL position that follows them in one Kafka transaction.
-    pub(super) async fn advance(
-        &mut self,
-        items: Vec<Item>,
-        position: WalPosition,
-    ) -> Result<(), String> {
-        self.position = Some(position);
-        let mut entries = std::mem::take(&mut self.unsaved_tables);
-        entries.push(self.position_entry());
-        let items = self.with_snapshot_ids(items);
-        self.positions.write(self.ctx, items, entries).await
+    pub(super) async fn advance(&mut self, batch: WalBatch) -> Result<(), String> {
+        self.position = Some(batch.position);
+        self.unsaved.push(self.position_entry());
+        self.commit(batch.items, batch.boundary).await
     }
 
     fn position_entry(&self) -> Position {
@@ -309,8 +310,9 @@ impl<'a> Checkpoint<'a> {
             pending: self.pending.clone(),
             migrated: self.migrated.clone(),
             rereads: self.rereads_by_default,
+            cursors: self.cursors.clone().into_iter().collect(),
         });
-        let mut entries = std::mem::take(&mut self.unsaved_tables);
+        let mut entries = std::mem::take(&mut self.unsaved);
         entries.extend([self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))]);
         self.positions.write(self.ctx, Vec::new(), entries).await
     }
@@ -319,6 +321,7 @@ impl<'a> Checkpoint<'a> {
     pub(super) async fn reset(&mut self, reason: &str) -> Result<(), String> {
         (self.split_lsn, self.pending) = (0, BTreeSet::new());
         self.migrated.clear();
+        self.cursors.clear();
         if self.position.take().is_none() {
             return Ok(());
         }
@@ -339,6 +342,7 @@ impl<'a> Checkpoint<'a> {
             return Ok(());
         }
         self.migrated.retain(|oid| !oids.contains(oid));
+        self.cursors.retain(|oid, _| !oids.contains(oid));
         self.pending.extend(oids);
         self.snapshot_requests += 1;
         self.save().await
@@ -347,14 +351,41 @@ impl<'a> Checkpoint<'a> {
     /// Marks the table `oid` as needing a snapshot, while its changes continue to be written. The
     /// caller must [`save`](Self::save).
     pub(super) fn request_migration_snapshot(&mut self, oid: u32) {
+        self.cursors.remove(&oid);
         if self.pending.insert(oid) {
             self.migrated.insert(oid);
         }
         self.snapshot_requests += 1;
     }
 
-    /// Whether the inserts and updates of the table `oid` are left to its pending snapshot.
-    pub(super) fn omits_upserts(&self, oid: u32) -> bool {
-        self.pending.contains(&oid) && !self.migrated.contains(&oid)
+    /// Whether an insert or update of the row `key` of the table `oid` is left to its snapshot.
+    pub(super) fn is_unread(&self, oid: u32, key: Option<&[u8]>) -> bool {
+        match self.cursors.get(&oid) {
+            Some(cursor) => key.is_some_and(|key| cursor.is_unread(key)),
+            None => self.pending.contains(&oid) && !self.migrated.contains(&oid),
+        }
+    }
+
+    /// Notes that the snapshot of the table `oid` has read the rows before `next`, or else all rows.
+    pub(super) fn note_read(&mut self, oid: u32, next: Option<SnapshotCursor>) {
+        self.migrated.remove(&oid);
+        if let Some(next) = next {
+            self.cursors.insert(oid, next);
+        } else {
+            self.cursors.remove(&oid);
+            self.pending.remove(&oid);
+        }
+    }
+
+    /// Whether the source reads a table again after a migration.
+    pub(super) fn rereads(&self) -> bool {
+        match self.ctx.options.text("snapshot.migrations") {
+            "auto" => self.rereads_by_default,
+            setting => setting == "true",
+        }
+    }
+
+    pub(super) fn has_unsaved_entries(&self) -> bool {
+        !self.unsaved.is_empty()
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use keld_pipes::postgres::{ColumnShape, Migration, TableShape, Type, literal};
 
-use super::Session;
+use super::{Session, system_catalogs};
 use crate::postgres::PgConnection;
 
 impl Session<'_> {
@@ -26,24 +26,30 @@ impl Session<'_> {
         for (name, shape) in &current {
             let old_name = names.get(&shape.oid).filter(|old| *old != name);
             let migration = match checkpoint.shapes.get(name) {
-                Some(old) => shape.migration_since(old),
+                Some(old) => {
+                    let is_attached =
+                        has_rows(&mut self.control, shape.partitions_not_in(old)).await?;
+                    shape
+                        .migration_since(old)
+                        .or(is_attached.then_some(Migration::PartitionChanged))
+                }
+                None if was_partition(&checkpoint.shapes, shape.oid) => {
+                    Some(Migration::PartitionChanged)
+                }
                 None => old_name.map(|_| Migration::Replaced),
             };
             migrations.extend(migration.map(|migration| (name, shape.oid, migration)));
 
             // The old name's topic misses changes from now on, even if the table gets it back.
             if let Some(old_name) = old_name.filter(|old| !current.contains_key(*old)) {
-                let unused = TableShape { oid: 0, file: 0, columns: Vec::new() };
+                let unused = TableShape { oid: 0, file: 0, columns: Vec::new(), partitions: None };
                 checkpoint.store_shape(old_name.clone(), unused);
             }
         }
 
         // Without a position, the first snapshot of all tables is still to come.
         migrations.retain(|_| checkpoint.position.is_some());
-        let rereads = match checkpoint.ctx.options.text("snapshot.migrations") {
-            "auto" => checkpoint.rereads_by_default,
-            setting => setting == "true",
-        };
+        let rereads = checkpoint.rereads();
         for (name, oid, migration) in migrations {
             if rereads {
                 tracing::info!(
@@ -65,6 +71,24 @@ impl Session<'_> {
     }
 }
 
+/// Whether the table `oid` was published as a part of one of `shapes`, and so has no snapshot.
+fn was_partition(shapes: &BTreeMap<String, TableShape>, oid: u32) -> bool {
+    shapes
+        .values()
+        .flat_map(|shape| shape.partitions.iter().flatten())
+        .any(|(known, _)| *known == oid)
+}
+
+/// Whether any of the tables `oids` has storage for rows.
+async fn has_rows(control: &mut PgConnection, oids: Vec<u32>) -> Result<bool, String> {
+    for oid in oids {
+        if control.value(&format!("SELECT pg_relation_size({oid}::oid) > 0")).await? == "t" {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The shapes of the logged tables of a publication, by their quoted names.
 async fn shapes(
     control: &mut PgConnection,
@@ -83,13 +107,14 @@ async fn shapes(
         literal(publication)
     );
 
-    let mut shapes = BTreeMap::new();
+    let mut shapes: BTreeMap<String, TableShape> = BTreeMap::new();
     for row in control.texts(&query).await? {
         let [table, oid, file, number, name, id, modifier, version, has_default, is_key] = row;
         let shape = shapes.entry(table).or_insert_with(|| TableShape {
             oid: oid.parse().unwrap_or_default(),
             file: file.parse().unwrap_or_default(),
             columns: Vec::new(),
+            partitions: None,
         });
         shape.columns.push(ColumnShape {
             number: number.parse().unwrap_or_default(),
@@ -102,6 +127,19 @@ async fn shapes(
             has_default: has_default == "t",
             is_key: is_key == "t",
         });
+    }
+
+    let partitions = format!(
+        "{} SELECT format('%I.%I', n.nspname, r.relname), c.oid, c.relfilenode FROM tree \
+         JOIN pg_class r ON r.oid = root AND r.relkind = 'p' JOIN pg_class c ON c.oid = member \
+         JOIN pg_namespace n ON n.oid = r.relnamespace ORDER BY c.oid",
+        system_catalogs::partition_tree(publication)
+    );
+    for [table, oid, file] in control.texts(&partitions).await? {
+        if let Some(shape) = shapes.get_mut(&table) {
+            let partition = (oid.parse().unwrap_or_default(), file.parse().unwrap_or_default());
+            shape.partitions.get_or_insert_default().push(partition);
+        }
     }
     Ok(shapes)
 }

@@ -4,9 +4,9 @@ use keld_env::Env;
 use keld_pipes::Options;
 use keld_pipes::postgres::literal;
 
-use super::WAL_LEVEL_ADVICE;
 use super::privileges::{self, NEEDS_SUPERUSER};
 use super::slot::default_name;
+use super::{WAL_LEVEL_ADVICE, failover};
 use crate::postgres::{PgConfig, PgConnection};
 
 /// The problems that a pipe would have with its database. Each says how to fix it.
@@ -56,6 +56,9 @@ pub(crate) async fn check(
     );
     if !connection.rows(&slot).await?.is_empty() {
         problems.warnings.append(&mut problems.errors);
+    }
+    if options.is("slot.failover") {
+        problems.errors.extend(failover::obstacle(&mut connection).await?);
     }
     Ok(problems)
 }

@@ -83,6 +83,12 @@ impl Publications {
             Some(full) if is_labelled(&full) && has_inserts => {}
             Some(full) if !is_labelled(&full) => {
                 if is_standby || !full.is_plain || !full.comment.is_empty() {
+                    if this.owner.is_by_root {
+                        this.notes.push(format!(
+                            "source.partitions=root has no effect on publication {slot}, which the \
+                             pipe does not manage: use its option publish_via_partition_root"
+                        ));
+                    }
                     return Ok(this);
                 }
                 match this.split(control, checkpoint, &inserts, &full).await {
@@ -116,7 +122,9 @@ impl Publications {
         }
         let current = system_catalogs::publication(control, &inserts).await?;
         let label = current.and_then(|it| OwnerLabel::parse(&it.comment));
-        if label.is_none_or(|label| label.tables != this.owner.tables) {
+        if label.is_none_or(|label| {
+            label.tables != this.owner.tables || label.is_by_root != this.owner.is_by_root
+        }) {
             let create = create_inserts(&inserts, &this.configured_scope(), &this.owner);
             change_scope(control, checkpoint, &inserts, &create).await??;
         }
@@ -143,7 +151,7 @@ impl Publications {
         inserts: &str,
         old: &Publication,
     ) -> Result<(), String> {
-        let mut label = self.owner.clone();
+        let mut label = OwnerLabel { is_by_root: false, ..self.owner.clone() };
         let scope = if old.is_for_all_tables {
             label.tables.clear();
             "FOR ALL TABLES".to_owned()
@@ -236,10 +244,12 @@ impl Publications {
         let generated = system_catalogs::generated_columns(control, self.scope()).await?;
         let advice = " (generated): a copy must compute them itself";
         warn_of(&mut warnings, "changes have no values for", &generated, advice);
-        let deferrable = system_catalogs::deferrable_keys(control, self.scope()).await?;
-        let advice = " when rows swap or shift keys: make the primary key NOT DEFERRABLE";
-        warn_of(&mut warnings, "copies can lose rows of", &deferrable, advice);
-        let pending = names(&|table| checkpoint.pending.contains(&table.oid));
+        if !checkpoint.rereads() {
+            let deferrable = system_catalogs::deferrable_keys(control, self.scope()).await?;
+            let advice = " when rows swap or shift keys: set source.snapshot.migrations=true";
+            warn_of(&mut warnings, "copies can lose rows of", &deferrable, advice);
+        }
+        let pending = names(&|table| checkpoint.pending.contains(&table.root));
         warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
         warnings.extend(checkpoint.stall_warning.clone());
         warnings.extend(self.notes.iter().cloned());
@@ -303,9 +313,10 @@ impl Publications {
         }
         // In this order, a table that the event trigger adds in between does not look out of scope.
         let members = system_catalogs::tables(control, &self.full).await?;
-        let tables = system_catalogs::tables(control, inserts).await?;
-        let in_scope: BTreeSet<u32> = tables.iter().map(|table| table.oid).collect();
-        for member in members.iter().filter(|it| !it.has_identity || !in_scope.contains(&it.oid)) {
+        let tables = system_catalogs::leaves(control, inserts).await?;
+        let in_scope: BTreeSet<u32> =
+            tables.iter().filter(|it| it.has_identity).map(|it| it.oid).collect();
+        for member in members.iter().filter(|it| !in_scope.contains(&it.oid)) {
             let name = &member.name;
             let remove = format!("ALTER PUBLICATION {} DROP TABLE ONLY {name}", quoted(&self.full));
             match control.attempt(&remove).await? {
@@ -355,7 +366,7 @@ impl Publications {
         checkpoint: &mut Checkpoint<'_>,
         table: &PublishedTable,
     ) -> Result<Result<(), String>, String> {
-        let PublishedTable { oid, name, .. } = table;
+        let PublishedTable { oid, root, name, .. } = table;
         let add = format!("BEGIN; ALTER PUBLICATION {} ADD TABLE ONLY {name}", quoted(&self.full));
         let added = control.attempt(&add).await?;
         // The table is locked now, so its key cannot be dropped between this check and the commit.
@@ -367,7 +378,7 @@ impl Publications {
             control.rows("ROLLBACK").await?;
             return Ok(added);
         }
-        checkpoint.request_snapshot(vec![*oid]).await?;
+        checkpoint.request_snapshot(vec![*root]).await?;
         control.rows("COMMIT").await?;
         if checkpoint.position.is_some() {
             tracing::warn!(
@@ -383,9 +394,11 @@ impl Publications {
 /// Returns the SQL that creates or replaces the pipe's insert-only PostgreSQL publication. If it
 /// runs in one transaction, the replication stream misses no change.
 fn create_inserts(name: &str, scope: &str, label: &OwnerLabel) -> String {
+    // `pgoutput` names a change after the highest ancestor that any publication of the stream has.
+    let by_root = if label.is_by_root { ", publish_via_partition_root = true" } else { "" };
     format!(
         "DROP PUBLICATION IF EXISTS {quoted}; \
-         CREATE PUBLICATION {quoted} {scope} WITH (publish = 'insert, truncate'); {}",
+         CREATE PUBLICATION {quoted} {scope} WITH (publish = 'insert, truncate'{by_root}); {}",
         label.statement(name),
         quoted = quoted(name)
     )

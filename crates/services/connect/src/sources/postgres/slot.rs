@@ -74,6 +74,9 @@ pub(super) struct OwnerLabel {
     /// it, so it is not dropped with the pipe.
     #[serde(default, rename = "adopted", skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_adopted: bool,
+    /// Whether the pipe had `source.partitions=root` when the publication was created.
+    #[serde(default, rename = "root", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_by_root: bool,
 }
 
 impl OwnerLabel {

@@ -3,8 +3,10 @@
 //! A reader holds `ACCESS SHARE` on its table. DDL that waits for that lock makes every later statement of
 //! the application wait too. So each table is read in its own transaction, and the reader gives up a
 //! table as soon as it blocks another session.
+//!
+//! With `source.snapshot.rows`, each exported snapshot reads one range of a table's keys. The
+//! stream runs up to that snapshot's LSN first, without the upserts of the rows that are unread.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,6 +16,7 @@ use keld_pipes::postgres::{Column, PgOutputDecoder, Table, Type, literal};
 use keld_transport::timer;
 
 use super::checkpoint::Checkpoint;
+use super::key_ranges::{self, KeyRange};
 use super::publications::Publications;
 use super::{BYTES_MAX, ITEMS_MAX, system_catalogs};
 use crate::postgres::{PgConfig, PgConnection, Row};
@@ -21,6 +24,9 @@ use crate::postgres::{PgConfig, PgConnection, Row};
 /// How often to check whether the connection that reads a table snapshot holds a lock that another
 /// PostgreSQL session waits for.
 const LOCK_POLL: Duration = Duration::from_millis(250);
+
+/// The least time between two saves of the tables that a snapshot has read.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the existing rows of a publication's tables from one exported PostgreSQL snapshot.
 pub(super) struct SnapshotReader<'a> {
@@ -32,18 +38,21 @@ pub(super) struct SnapshotReader<'a> {
 }
 
 impl SnapshotReader<'_> {
-    /// Writes the existing rows of the tables in `only` to topics, or those of all published tables
-    /// if it is `None`. Returns the tables that must be read again from a later snapshot.
-    pub(super) async fn read(
-        &self,
-        checkpoint: &mut Checkpoint<'_>,
-        only: Option<&BTreeSet<u32>>,
-    ) -> Result<BTreeSet<u32>, String> {
+    /// Writes the existing rows of the pending tables to topics. Those that need a later snapshot
+    /// stay pending. Returns true if it stopped at `source.snapshot.rows`.
+    pub(super) async fn read(&self, checkpoint: &mut Checkpoint<'_>) -> Result<bool, String> {
         let env = &checkpoint.ctx.place.env;
         let mut reader = PgConnection::open(env, self.config, false).await?;
         let mut tables = system_catalogs::tables(&mut reader, self.publications.scope()).await?;
-        tables.retain(|table| table.is_logged && only.is_none_or(|only| only.contains(&table.oid)));
-        let mut postponed = BTreeSet::new();
+        tables.retain(|table| table.is_logged && checkpoint.pending.contains(&table.oid));
+        for oid in checkpoint.pending.clone() {
+            if tables.iter().all(|table| table.oid != oid) {
+                checkpoint.note_read(oid, None);
+            }
+        }
+
+        let mut is_paused = false;
+        let mut saved_at = env.clock.monotonic();
         for table in tables {
             // A table may be locked or scanned for a long time. The watchdog notices a frozen server.
             reader.timeout = None;
@@ -58,19 +67,30 @@ impl SnapshotReader<'_> {
                 reader = PgConnection::open(env, self.config, false).await?;
             }
             match read {
-                Ok(true) => continue,
+                Ok(true) if checkpoint.pending.contains(&table.oid) => {
+                    is_paused = true;
+                    break;
+                }
+                Ok(true) if env.clock.monotonic() >= saved_at + SAVE_INTERVAL => {
+                    checkpoint.save().await?;
+                    saved_at = env.clock.monotonic();
+                }
+                Ok(true) => {}
                 Err(reason) if !has_yielded => {
                     return Err(format!("snapshot of {} failed: {reason}", table.name));
                 }
-                _ => postponed.insert(table.oid),
-            };
-            let pipe = &checkpoint.ctx.pipe.name;
-            tracing::warn!(pipe, "snapshot of {} postponed because of concurrent DDL", table.name);
+                _ => tracing::warn!(
+                    pipe = checkpoint.ctx.pipe.name,
+                    "snapshot of {} postponed because of concurrent DDL",
+                    table.name
+                ),
+            }
         }
-        Ok(postponed)
+        checkpoint.save().await?;
+        Ok(is_paused)
     }
 
-    /// Writes the existing rows of one table to its topic. Returns false if PostgreSQL rewrote the
+    /// Writes the next rows of one table to its topic. Returns false if PostgreSQL rewrote the
     /// table's storage after the snapshot was taken, because the table would look empty in that
     /// snapshot.
     async fn read_table(
@@ -96,7 +116,7 @@ impl SnapshotReader<'_> {
              CASE c.relkind WHEN 'r' THEN 'ONLY' END, \
              coalesce((SELECT string_agg(quote_ident(a), ', ') \
                  FROM jsonb_array_elements_text(nullif(p.entry -> 'attnames', 'null')) a), '*'), \
-             'WHERE ' || (p.entry ->> 'rowfilter') \
+             coalesce(p.entry ->> 'rowfilter', 'true') \
              FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
              LEFT JOIN LATERAL (SELECT to_jsonb(t) FROM pg_publication_tables t \
                  WHERE {is_filtered} AND t.pubname = {publication} AND t.schemaname = n.nspname \
@@ -106,18 +126,28 @@ impl SnapshotReader<'_> {
         );
         // A table that was created after the snapshot has no rows in it.
         let mut is_complete = true;
+        let mut next = None;
         if let Some([schema, table, is_same_file, only, columns, filter]) =
             reader.texts(&describe).await?.pop()
         {
             is_complete = is_same_file == "t";
             if is_complete {
                 let keys = reader.record_key(oid).await?;
-                reader.send_query(&format!("SELECT {columns} FROM {only} {name} {filter}")).await?;
+                let from = format!("FROM {only} {name} WHERE ({filter})");
+                let cursor = checkpoint.cursors.get(&oid).cloned();
+                let rows_max = checkpoint.ctx.options.number("snapshot.rows");
+                let range = key_ranges::next_range(reader, (oid, &from), cursor, rows_max).await?;
+
+                reader.send_query(&format!("SELECT {columns} {from} {}", range.clause)).await?;
                 let table = self.changes.new_table(schema, table, Vec::new());
-                self.write_rows(checkpoint, reader, table, &keys, has_yielded).await?;
+                self.write_rows(checkpoint, reader, table, (&keys, &range), has_yielded).await?;
+                next = range.next;
             }
         }
         reader.rows("COMMIT").await?;
+        if is_complete {
+            checkpoint.note_read(oid, next);
+        }
         Ok(is_complete)
     }
 
@@ -128,11 +158,11 @@ impl SnapshotReader<'_> {
         checkpoint: &mut Checkpoint<'_>,
         reader: &mut PgConnection,
         mut table: Table,
-        keys: &[String],
+        (keys, range): (&[String], &KeyRange),
         has_yielded: &AtomicBool,
     ) -> Result<(), String> {
         let (mut items, mut bytes) = (Vec::new(), 0);
-        let mut is_repeated = false;
+        let mut ends_repeated = false;
         // The newest row is held back until it is known whether it is the last.
         let mut newest = None;
         loop {
@@ -144,10 +174,11 @@ impl SnapshotReader<'_> {
                         of,
                     };
                     table.columns = columns.into_iter().map(column).collect();
-                    is_repeated = checkpoint.describe_table(&mut table);
-                    if is_repeated {
+                    if checkpoint.describe_table(&mut table) && !range.is_continued {
                         checkpoint.begin_repeated_snapshot(&table.topic);
                     }
+                    ends_repeated =
+                        range.next.is_none() && checkpoint.is_snapshot_open(&table.topic);
                 }
                 Row::Oversized(values, size) => {
                     let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
@@ -171,11 +202,11 @@ impl SnapshotReader<'_> {
             }
         }
 
-        items.extend(newest.take_if(|_| !is_repeated));
+        items.extend(newest.take_if(|_| !ends_repeated));
         if !items.is_empty() {
             checkpoint.write(items).await?;
         }
-        if !is_repeated {
+        if !ends_repeated {
             return Ok(());
         }
         let now_ms = checkpoint.ctx.place.env.clock.wall_ms();

@@ -1,14 +1,15 @@
-//! Streams changes from the replication slot into topics.
+//! Streams changes from the replication slot into topics, as the driver of a [`WalReader`].
 
 use std::time::Duration;
 
 use keld_env::Monotonic;
-use keld_pipes::postgres::{DecodedMessage, quoted};
+use keld_pipes::postgres::{
+    Commit, Migration, WalEffect, WalError, WalMessage, WalPosition, WalReader, quoted,
+};
 use keld_transport::timer;
 
-use super::checkpoint::{Commit, WalPosition};
 use super::slot::RESTORED;
-use super::{BYTES_MAX, ITEMS_MAX, Session};
+use super::{BYTES_MAX, ITEMS_MAX, Session, system_catalogs};
 use crate::postgres::{CopyData, PgConnection};
 
 /// The shortest interval at which the source updates its publications and confirms its LSN to
@@ -36,18 +37,6 @@ pub(super) enum StreamEnd {
     /// has advanced past the LSN at which streaming started.
     Time(Monotonic),
     Never,
-}
-
-/// Reads the LSN that follows the type byte of a PostgreSQL replication message.
-fn lsn_of(message: &[u8]) -> u64 {
-    message.get(1..9).and_then(|lsn| lsn.try_into().ok()).map_or(0, u64::from_be_bytes)
-}
-
-/// Returns the OID of the table whose row a `pgoutput` message inserts or updates, or `None` for
-/// other messages.
-fn upserted_table(change: &[u8]) -> Option<u32> {
-    let [b'I' | b'U', rest @ ..] = change else { return None };
-    Some(u32::from_be_bytes(*rest.first_chunk()?))
 }
 
 impl Session<'_> {
@@ -82,6 +71,12 @@ impl Session<'_> {
             let required = self.control.texts::<1>(&required).await?;
             self.changes.set_placeholders(oid, required.as_flattened());
         }
+        // `pgoutput` also describes a partition whose changes it sends as those of the root.
+        if system_catalogs::is_published_by_root(&mut self.control, self.publications.scope(), oid)
+            .await?
+        {
+            return Ok(());
+        }
         if let Some(table) = self.changes.table(oid) {
             self.checkpoint.describe_table(table);
         }
@@ -109,149 +104,110 @@ impl Session<'_> {
         Err(format!("{RESTORED}: restarting with a new snapshot"))
     }
 
+    /// Reads the table `oid` again if two of its rows may have shared a deferrable key.
+    async fn repair_shared_key(&mut self, oid: u32) -> Result<(), String> {
+        // A pending snapshot is taken after this transaction.
+        if self.checkpoint.rereads() && !self.checkpoint.pending.contains(&oid) {
+            let name = self.changes.table(oid).map(|it| it.name.clone()).unwrap_or_default();
+            let pipe = &self.checkpoint.ctx.pipe.name;
+            tracing::info!(pipe, "reading {name} again: {}", Migration::KeyShared);
+            self.checkpoint.request_migration_snapshot(oid);
+            self.checkpoint.save().await?;
+        }
+        Ok(())
+    }
+
+    /// Passes a message to `reader`, and does the work that results. Returns whether the stream has
+    /// reached its end LSN.
+    async fn receive(&mut self, reader: &mut WalReader, data: CopyData) -> Result<bool, String> {
+        let checkpoint = &self.checkpoint;
+        let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
+        let message =
+            WalMessage { content: &data.content, oversized_bytes: data.oversized_bytes, now_ms };
+        let effect =
+            reader.receive(&mut self.changes, message, &|oid, key| checkpoint.is_unread(oid, key));
+
+        match effect {
+            Ok(None) => {}
+            Ok(Some(WalEffect::Stop)) => return Ok(true),
+            Ok(Some(WalEffect::Describe { oid, has_key })) => {
+                self.describe(oid, has_key).await?;
+                if !has_key && system_catalogs::has_deferrable_key(&mut self.control, oid).await? {
+                    reader.add_deferrable_table(oid);
+                }
+            }
+            Ok(Some(WalEffect::ReadRow(oid, key))) => {
+                if let Some(cursor) = self.checkpoint.cursors.get_mut(&oid) {
+                    cursor.rewind(&key);
+                }
+                self.checkpoint.save().await?;
+            }
+            Ok(Some(WalEffect::ReadTable(oid))) => self.repair_shared_key(oid).await?,
+            Err(WalError::Restored) => return self.restart_after_restore().await,
+            Err(error) => return Err(error.to_string()),
+        }
+        Ok(false)
+    }
+
+    /// Updates the publications and the status, and requests the snapshots that are needed.
+    pub(super) async fn maintain(&mut self) -> Result<(), String> {
+        let _wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
+        self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
+        self.detect_migrations().await?;
+        self.accept_resyncs().await
+    }
+
     /// Streams PostgreSQL changes to topics, starting at the stored WAL position. Returns false if
     /// it stopped before `end` because a table snapshot was requested.
     pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, String> {
         let clock = &*self.checkpoint.ctx.place.env.clock;
-        let mut position = self.checkpoint.position.unwrap_or_default();
+        let position = self.checkpoint.position.unwrap_or_default();
         let end_lsn = if let StreamEnd::Lsn(lsn) = end { lsn } else { u64::MAX };
         let requests = self.checkpoint.snapshot_requests;
         self.slot.await_release(&self.checkpoint.ctx.place.env, &mut self.control).await?;
-        let mut expected = self.unconfirmed_commit(position).await?;
-        let start = expected.map_or(position.end, |commit| commit.lsn);
-        let mut connection = self.start_replication(start).await?;
-        let (mut current, mut heard_at, mut has_heard) = (None, clock.monotonic(), false);
-        let (mut items, mut bytes, mut is_dirty, mut in_transaction) =
-            (Vec::new(), 0, false, false);
-        // Changes of the open transaction: those written before a restart, and those received.
-        let (mut written, mut received) = (0, 0);
-        let mut confirmed = position.end;
-        let mut has_resumed = false;
-        let mut tick = clock.monotonic() + TICK_MIN;
+        let expected = self.unconfirmed_commit(position).await?;
+        let mut reader = WalReader::new(position, expected, end_lsn);
+        let mut connection = self.start_replication(reader.start_lsn()).await?;
+
+        let mut heard_at = clock.monotonic();
+        let mut tick = heard_at + TICK_MIN;
         loop {
-            let message =
+            let data =
                 timer::until(clock, tick, connection.next_copied()).await.ok().transpose()?;
-            has_heard |= message.is_some();
-            let CopyData { content: message, oversized_bytes } = message.unwrap_or_default();
-            let now_ms = clock.wall_ms();
-            let (mut must_confirm, mut is_at_end) = (false, false);
-            match message.first() {
-                // XLogData: start LSN, end LSN, time, then the `pgoutput` message.
-                Some(b'w') => {
-                    let change = message.get(25..).unwrap_or_default();
-                    let lsn = lsn_of(&message);
-                    let decoded = match oversized_bytes {
-                        None => self.changes.take(change, lsn, now_ms),
-                        Some(size) => {
-                            let item = self.changes.oversized_change(change, size, lsn, now_ms);
-                            item.map(|item| DecodedMessage::Change(vec![item]))
-                        }
-                    };
-                    if let Some(DecodedMessage::Begin(lsn)) = decoded {
-                        current = Some(Commit { lsn, time_ms: self.changes.commit_time_ms() });
-                        if expected.take().is_some_and(|it| Some(it) != current) {
-                            return self.restart_after_restore().await;
-                        }
-                    }
-                    match decoded.ok_or("cannot decode a change from PostgreSQL")? {
-                        DecodedMessage::Begin(commit) if commit >= end_lsn => is_at_end = true,
-                        DecodedMessage::Begin(commit) => {
-                            (in_transaction, received) = (true, 0);
-                            written = match commit {
-                                commit if commit < position.end => u64::MAX,
-                                commit if commit == position.at => position.changes,
-                                _ => 0,
-                            };
-                            if commit > position.at {
-                                (position.at, position.changes) = (commit, 0);
-                            }
-                        }
-                        DecodedMessage::Change(mut new) => {
-                            received += 1;
-                            // The pending snapshot has the row, unless an uncaptured `DELETE` removed it.
-                            // Of a key change, only the plain deletion of the old key remains.
-                            let checkpoint = &self.checkpoint;
-                            if upserted_table(change).is_some_and(|it| checkpoint.omits_upserts(it))
-                            {
-                                new.pop();
-                                new.iter_mut().for_each(|item| item.headers.clear());
-                            }
-                            if received > written && !new.is_empty() {
-                                bytes += change.len();
-                                items.extend(new);
-                                (position.changes, is_dirty) = (received, true);
-                            }
-                        }
-                        DecodedMessage::End(lsn) => {
-                            (in_transaction, has_resumed) = (false, true);
-                            if lsn > position.end {
-                                let last = if received > 0 { current } else { position.last };
-                                position = WalPosition { end: lsn, last, ..WalPosition::default() };
-                            }
-                        }
-                        DecodedMessage::Relation { oid, has_key } => {
-                            self.describe(oid, has_key).await?
-                        }
-                        DecodedMessage::Nothing => {}
-                    }
+            if let Some(data) = data {
+                heard_at = clock.monotonic();
+                if self.receive(&mut reader, data).await? {
+                    return self.checkpoint.advance(reader.take_batch()).await.map(|()| true);
                 }
-                // Keepalive: the LSN up to which all was sent, time, whether a reply is due.
-                Some(b'k') if expected.is_some_and(|it| lsn_of(&message) > it.lsn) => {
-                    return self.restart_after_restore().await;
-                }
-                Some(b'k') => {
-                    must_confirm = message.get(17) == Some(&1);
-                    has_resumed |= lsn_of(&message) >= position.end;
-                    is_at_end = !in_transaction && lsn_of(&message) >= end_lsn;
-                    if !in_transaction && !is_dirty && !is_at_end {
-                        confirmed = confirmed.max(lsn_of(&message));
-                    }
-                }
-                _ => {}
             }
-            if is_at_end {
-                let position = WalPosition { end: end_lsn, last: position.last, at: 0, changes: 0 };
-                return self.checkpoint.advance(items, position).await.map(|()| true);
+
+            let began = clock.monotonic();
+            let is_tick = began >= tick;
+            if reader.is_batch_due(is_tick || !connection.has_more(), ITEMS_MAX, BYTES_MAX) {
+                self.checkpoint.advance(reader.take_batch()).await?;
             }
-            let is_tick = clock.monotonic() >= tick;
-            let is_idle = !in_transaction && (is_tick || !connection.has_more());
-            if is_dirty && (is_idle || items.len() >= ITEMS_MAX || bytes >= BYTES_MAX) {
-                self.checkpoint.advance(std::mem::take(&mut items), position).await?;
-                (is_dirty, bytes, must_confirm) = (false, 0, true);
-                confirmed = confirmed.max(position.end);
+            // The reply to a tick is a keepalive, which moves the LSN over WAL of other tables.
+            if let Some(lsn) = reader.take_confirmation(is_tick) {
+                connection.confirm(lsn, clock.wall_ms(), is_tick).await?;
             }
-            if must_confirm || is_tick {
-                // The reply is a keepalive, which moves `confirmed` over WAL of other tables.
-                // The server ignores LSN 0, which leaves its record as it is for `expected`.
-                let lsn = if expected.is_some() { 0 } else { confirmed };
-                connection.confirm(lsn, now_ms, is_tick).await?;
+            if !is_tick {
+                continue;
             }
-            if is_tick {
-                let began = clock.monotonic();
-                if std::mem::take(&mut has_heard) {
-                    heard_at = began;
-                }
-                self.checkpoint.stall_warning = (began - heard_at >= SILENCE_MAX).then(|| {
-                    let seconds = SILENCE_MAX.as_secs();
-                    format!(
-                        "PostgreSQL has sent nothing for over {seconds} s: see pg_stat_replication"
-                    )
-                });
-                let wait = self.checkpoint.ctx.report.wait_for("PostgreSQL to respond");
-                self.publications.reconcile(&mut self.control, &mut self.checkpoint).await?;
-                self.detect_migrations().await?;
-                self.accept_resyncs().await?;
-                drop(wait);
-                let now = clock.monotonic();
-                tick = now + ((now - began) * TICK_FACTOR).clamp(TICK_MIN, TICK_MAX);
-                // Unwritten changes are after the stored position, and will be sent again.
-                if self.checkpoint.snapshot_requests != requests {
-                    return Ok(false);
-                }
-                let is_due = matches!(end, StreamEnd::Time(time) if now >= time);
-                if is_due && has_resumed && !in_transaction {
-                    return Ok(true);
-                }
+
+            self.checkpoint.stall_warning = (began - heard_at >= SILENCE_MAX).then(|| {
+                let seconds = SILENCE_MAX.as_secs();
+                format!("PostgreSQL has sent nothing for over {seconds} s: see pg_stat_replication")
+            });
+            let began = clock.monotonic();
+            self.maintain().await?;
+            let now = clock.monotonic();
+            tick = now + ((now - began) * TICK_FACTOR).clamp(TICK_MIN, TICK_MAX);
+            // Unwritten changes are after the stored position, and will be sent again.
+            if self.checkpoint.snapshot_requests != requests {
+                return Ok(false);
+            }
+            if matches!(end, StreamEnd::Time(time) if now >= time) && reader.can_pause() {
+                return Ok(true);
             }
         }
     }

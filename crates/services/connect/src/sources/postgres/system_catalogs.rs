@@ -20,10 +20,12 @@ pub(super) const HAS_IDENTITY: &str = "EXISTS (\
         SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped \
         AND to_jsonb(a) ->> 'attgenerated' <> '' AND (k.columns IS NULL OR a.attnum = ANY (k.columns))))";
 
-/// A table whose changes a publication covers. Partitioned tables appear as their partitions.
+/// A table whose changes a publication covers.
 #[derive(Debug)]
 pub(super) struct PublishedTable {
     pub(super) oid: u32,
+    /// The OID under which the changes are published: that of a partitioned table, or else `oid`.
+    pub(super) root: u32,
     /// The table's name, schema-qualified and quoted for SQL.
     pub(super) name: String,
     pub(super) has_identity: bool,
@@ -40,21 +42,83 @@ pub(super) async fn tables(
     control: &mut PgConnection,
     publication: &str,
 ) -> Result<Vec<PublishedTable>, String> {
-    let query = format!(
-        "SELECT c.oid, format('%I.%I', n.nspname, c.relname), {HAS_IDENTITY}, \
-         c.relkind IN ('r', 'p') AND c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE') \
-         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-         WHERE c.oid IN (SELECT relid FROM pg_get_publication_tables({})) ORDER BY 2",
+    let tree = format!(
+        "WITH tree (root, member) AS (SELECT DISTINCT relid, relid FROM pg_get_publication_tables({}))",
         literal(publication)
     );
-    let table = |[oid, name, has_identity, is_logged, is_owned]: [String; 5]| PublishedTable {
-        oid: oid.parse().unwrap_or_default(),
-        name,
-        has_identity: has_identity == "t",
-        is_logged: is_logged == "t",
-        is_owned: is_owned == "t",
-    };
+    tree_members(control, &tree, "true").await
+}
+
+/// Like [`tables`], but with the partitions of a table that is published as their root.
+pub(super) async fn leaves(
+    control: &mut PgConnection,
+    publication: &str,
+) -> Result<Vec<PublishedTable>, String> {
+    tree_members(control, &partition_tree(publication), "c.relkind <> 'p'").await
+}
+
+/// An SQL `WITH` clause whose `tree` pairs each published table, `root`, with each `member`: itself
+/// and its partitions at any level. Unlike `pg_partition_tree`, it takes no locks.
+pub(super) fn partition_tree(publication: &str) -> String {
+    format!(
+        "WITH RECURSIVE tree (root, member) AS (\
+         SELECT relid, relid FROM pg_get_publication_tables({}) \
+         UNION SELECT root, inhrelid FROM tree JOIN pg_inherits ON inhparent = member \
+         JOIN pg_class p ON p.oid = member AND p.relkind = 'p')",
+        literal(publication)
+    )
+}
+
+/// The members `c` of `tree` that meet the SQL `condition`.
+async fn tree_members(
+    control: &mut PgConnection,
+    tree: &str,
+    condition: &str,
+) -> Result<Vec<PublishedTable>, String> {
+    // A partition logs its own identity columns, but they are read as those of its root.
+    let query = format!(
+        "{tree} SELECT c.oid, root, format('%I.%I', n.nspname, c.relname), \
+         {HAS_IDENTITY} AND (member = root OR (\
+             SELECT {HAS_IDENTITY} FROM pg_class c, pg_class leaf WHERE c.oid = root AND leaf.oid = member \
+             AND (leaf.relreplident = c.relreplident OR c.relreplident = 'd' AND leaf.relreplident = 'f'))), \
+         c.relkind IN ('r', 'p') AND c.relpersistence = 'p', pg_has_role(c.relowner, 'USAGE') \
+         FROM tree JOIN pg_class c ON c.oid = member JOIN pg_namespace n ON n.oid = c.relnamespace \
+         WHERE {condition} ORDER BY 3"
+    );
+    let table =
+        |[oid, root, name, has_identity, is_logged, is_owned]: [String; 6]| PublishedTable {
+            oid: oid.parse().unwrap_or_default(),
+            root: root.parse().unwrap_or_default(),
+            name,
+            has_identity: has_identity == "t",
+            is_logged: is_logged == "t",
+            is_owned: is_owned == "t",
+        };
     Ok(control.texts(&query).await?.into_iter().map(table).collect())
+}
+
+/// Whether the table `oid` is a partition that `publication` covers only through an ancestor.
+pub(super) async fn is_published_by_root(
+    control: &mut PgConnection,
+    publication: &str,
+    oid: u32,
+) -> Result<bool, String> {
+    let query = format!(
+        "SELECT c.relispartition AND to_jsonb(p) ->> 'pubviaroot' = 'true' \
+         AND c.oid NOT IN (SELECT relid FROM pg_get_publication_tables({publication})) \
+         FROM pg_class c, pg_publication p WHERE c.oid = {oid} AND p.pubname = {publication}",
+        publication = literal(publication)
+    );
+    Ok(control.value(&query).await? == "t")
+}
+
+pub(super) async fn has_deferrable_key(
+    control: &mut PgConnection,
+    oid: u32,
+) -> Result<bool, String> {
+    let query =
+        format!("SELECT NOT indimmediate FROM pg_index WHERE indrelid = {oid} AND indisprimary");
+    Ok(control.value(&query).await? == "t")
 }
 
 /// A row of `pg_publication`.

@@ -19,6 +19,33 @@ pub(super) struct Database {
     child: Option<Child>,
 }
 
+#[track_caller]
+fn succeed(command: &mut Command) {
+    let output = command.output().expect("the program runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Returns the directory of PostgreSQL 17's programs, or `None` if `micromamba` is missing.
+pub(super) fn install_postgres_17(folder: &Path) -> Option<PathBuf> {
+    let Some(root) = setup::conda("postgresql-17").expect("PostgreSQL 17 installs") else {
+        // Written past the test harness, which would hide the line of a test that passes.
+        let line = b"NOT RUN: micromamba, which installs PostgreSQL 17, is not on the path\n";
+        std::io::stdout().write_all(line).expect("printed");
+        return None;
+    };
+    if !rustix::process::getuid().is_root() {
+        return Some(root.join("bin"));
+    }
+
+    // The user `postgres` may be unable to enter the target directory, so it gets a clone.
+    let clone = folder.join("postgresql");
+    succeed(Command::new("chmod").arg("755").arg(folder));
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--yes", "--quiet", "--offline", "--clone"]).arg(root);
+    succeed(create.arg("--prefix").arg(&clone));
+    Some(clone.join("bin"))
+}
+
 impl Drop for Database {
     fn drop(&mut self) {
         self.kill();
@@ -27,23 +54,64 @@ impl Drop for Database {
 
 impl Database {
     pub(super) fn start(folder: &Path) -> Self {
-        let programs = setup::postgres().unwrap_or_else(|error| panic!("{error:#}"));
+        Self::start_from(setup::postgres().unwrap_or_else(|error| panic!("{error:#}")), folder)
+    }
+
+    /// Prepares `folder` for a server, without its data directory.
+    fn new(programs: PathBuf, folder: &Path) -> Self {
         let port = free_port().expect("a port").to_string();
-        let mut database =
-            Self { programs, folder: folder.to_owned(), port, settings: Vec::new(), child: None };
         std::fs::write(folder.join("password"), PASSWORD).expect("written");
         certify(folder);
         if rustix::process::getuid().is_root() {
-            let owned = Command::new("chown").args(["-R", "postgres"]).arg(folder).status();
-            assert!(owned.expect("chown runs").success());
+            succeed(Command::new("chown").args(["-R", "postgres"]).arg(folder));
         }
+        Self { programs, folder: folder.to_owned(), port, settings: Vec::new(), child: None }
+    }
+
+    /// Starts a server from the directory `programs`.
+    pub(super) fn start_from(programs: PathBuf, folder: &Path) -> Self {
+        let mut database = Self::new(programs, folder);
         let mut initdb = database.program("initdb");
         initdb.args(["-U", "keld", "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync"]);
         initdb.arg("--pwfile").arg(folder.join("password"));
-        let output = initdb.output().expect("initdb runs");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        succeed(&mut initdb);
         database.run();
         database
+    }
+
+    /// Starts a standby that uses the slot `standby`, and synchronizes this server's failover slots.
+    pub(super) fn standby(&self, folder: &Path) -> Self {
+        let mut standby = Self::new(self.programs.clone(), folder);
+        let primary = format!(
+            "host=127.0.0.1 port={} user=keld password={PASSWORD} dbname=postgres",
+            self.port
+        );
+        let flags = ["-R", "-C", "-S", "standby", "-c", "fast", "--no-sync", "-d", &primary];
+        succeed(standby.program("pg_basebackup").args(flags));
+
+        let settings = [
+            "hot_standby_feedback=on",
+            "sync_replication_slots=on",
+            "wal_retrieve_retry_interval=200ms",
+        ];
+        standby.settings = settings.map(String::from).to_vec();
+        standby.run();
+        standby
+    }
+
+    /// Copies the files of the stopped server, and starts it again.
+    pub(super) fn back_up(&mut self) {
+        self.stop();
+        succeed(Command::new("cp").args(["-a", "data", "backup"]).current_dir(&self.folder));
+        self.run();
+    }
+
+    /// Restarts the server with the files of [`Self::back_up`].
+    pub(super) fn restore(&mut self) {
+        self.stop();
+        std::fs::remove_dir_all(self.folder.join("data")).expect("removed");
+        std::fs::rename(self.folder.join("backup"), self.folder.join("data")).expect("restored");
+        self.run();
     }
 
     /// Builds a command that runs the PostgreSQL program `name` on this database's data directory.
@@ -58,6 +126,8 @@ impl Database {
             Command::new(path)
         };
         command.arg("-D").arg(self.folder.join("data")).current_dir(&self.folder);
+        // libpq looks for certificates there.
+        command.env("HOME", &self.folder);
         command
     }
 

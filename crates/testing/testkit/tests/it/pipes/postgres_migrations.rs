@@ -1,137 +1,12 @@
 //! Copies of PostgreSQL tables through migrations, foreign keys, key changes and restores. Each
 //! copy must end equal to its source, or its pipe must name the table and the reason.
 
-use super::postgres_fixture::{Database, PASSWORD};
-use super::postgres_to_iceberg::read_tables;
-use super::{create, node, read, try_read};
-use crate::transactions::commands::keld;
-use keld_testkit::{TestNode, eventually, setup};
+use super::postgres_copy_fixture::Fixture;
+use super::postgres_fixture::PASSWORD;
+use super::{create, read, try_read};
+use keld_testkit::{eventually, setup};
 use serde_json::Value;
-use std::path::PathBuf;
 use std::process::Command;
-use tempfile::TempDir;
-
-struct Fixture {
-    node: TestNode,
-    database: Database,
-    root: TempDir,
-    _data: TempDir,
-}
-
-impl Fixture {
-    /// Starts the source `postgres` with `schema` and `rows`, and the database `copy` with `schema`.
-    /// The topics of the tables `spread` have three partitions.
-    fn start(schema: &str, rows: &str, spread: &[&str]) -> Self {
-        let [root, data] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-        let database = Database::start(data.path());
-        database.sql("CREATE DATABASE copy");
-        database.script("copy", schema);
-        database.script("postgres", &format!("{schema}; {rows}"));
-
-        let test = Self { node: node(root.path()), database, root, _data: data };
-        for table in spread {
-            test.keld(&["topic", "create", &format!("db.public.{table}"), "--partitions", "3"]);
-        }
-        test.database.follow(&test.node, "db", &[]);
-        test
-    }
-
-    #[track_caller]
-    fn keld(&self, words: &[&str]) -> String {
-        keld(&self.node, words, "").unwrap_or_else(|error| panic!("{words:?}: {error}"))
-    }
-
-    /// Creates a sink for `tables` once their topics exist.
-    fn sink(&self, name: &str, tables: &[&str], settings: &[&str]) {
-        let topics: Vec<String> = tables.iter().map(|table| format!("db.public.{table}")).collect();
-        eventually("the topics exist", || {
-            let list = self.keld(&["topic", "list"]);
-            topics.iter().all(|topic| list.contains(topic)).then_some(()).ok_or(list)
-        });
-        create(&self.node, name, &[settings, &[&format!("from={}", topics.join(","))]].concat());
-    }
-
-    fn copy(&self, name: &str, tables: &[&str], more: &[&str]) {
-        let sink = self.database.sink_settings("copy");
-        self.sink(name, tables, &[&sink.each_ref().map(String::as_str)[..], more].concat());
-    }
-
-    fn lake(&self, tables: &[&str]) {
-        let location = format!("sink.location={}", self.root.path().display());
-        let settings = ["sink.mode=upsert", "sink.interval.ms=200", "sink.latest.file=false"];
-        self.sink("lake", tables, &[&settings[..], &["sink=table", &location]].concat());
-    }
-
-    fn in_both(&self, sql: &str) {
-        self.database.script("copy", sql);
-        self.database.script("postgres", sql);
-    }
-
-    #[track_caller]
-    fn await_copies(&self, tables: &[&str]) {
-        for table in tables {
-            let query = format!("SELECT t::text FROM {table} t ORDER BY 1");
-            let expected = self.database.sql(&query);
-            eventually(&format!("{table} is copied"), || {
-                let copy = self.database.ask_in("copy", &query)?;
-                let status = || self.keld(&["pipe", "list"]);
-                (copy == expected).then_some(()).ok_or_else(|| format!("{copy}{}", status()))
-            });
-        }
-    }
-
-    fn directory(&self, table: &str) -> PathBuf {
-        self.root.path().join(format!("db.public.{table}"))
-    }
-
-    /// Waits until each Iceberg table has its source's rows, in the source's columns. Returns the
-    /// tables' directories.
-    #[track_caller]
-    fn await_lake(&self, tables: &[&str]) -> Vec<PathBuf> {
-        let source = |table: &&str| -> Vec<Value> {
-            let rows = self.database.sql(&format!("SELECT json_agg(t) FROM {table} t"));
-            serde_json::from_str(&rows).unwrap_or_default()
-        };
-        let expected: Vec<Vec<Value>> = tables.iter().map(source).collect();
-        let directories: Vec<PathBuf> = tables.iter().map(|table| self.directory(table)).collect();
-
-        eventually("the Iceberg tables equal their sources", || {
-            for (response, expected) in read_tables(&directories).iter().zip(&expected) {
-                let parsed: Value = serde_json::from_str(response).expect("JSON");
-                let names =
-                    expected.first().and_then(Value::as_object).cloned().unwrap_or_default();
-                let texts = |rows: &[Value]| {
-                    let text =
-                        |row: &Value| names.keys().map(|it| format!("{} ", row[it])).collect();
-                    let mut texts: Vec<String> = rows.iter().map(text).collect();
-                    texts.sort_unstable();
-                    texts
-                };
-                if parsed["rows"].as_array().map(|rows| texts(rows)) != Some(texts(expected)) {
-                    return Err(format!("{response:.600}\n{}", self.keld(&["pipe", "list"])));
-                }
-            }
-            Ok(())
-        });
-        directories
-    }
-
-    #[track_caller]
-    fn await_status(&self, pipe: &str, state: &str, reason: &str) {
-        eventually(&format!("{pipe} is {state}: {reason}"), || {
-            let list = self.keld(&["pipe", "list", "-o", "json"]);
-            let rows: Vec<Value> = serde_json::from_str(&list).expect("JSON");
-            let row = rows.iter().find(|row| row["pipe"] == pipe).expect("the pipe");
-            (row["state"] == state && row.to_string().contains(reason)).then_some(()).ok_or(list)
-        });
-    }
-
-    fn assert_no_dead_letters(&self) {
-        let topics = self.keld(&["topic", "list"]);
-        let errors = topics.split_whitespace().find(|topic| topic.ends_with("-errors"));
-        assert_eq!(errors.map(|topic| try_read(&self.node, topic, "%h\n")), None);
-    }
-}
 
 #[test]
 fn copies_follow_migrations() {
@@ -188,11 +63,8 @@ fn copies_follow_migrations() {
         "DELETE FROM kept WHERE id > 1; ALTER TABLE narrow ALTER rate TYPE numeric(12,4);
          ALTER TABLE rekeyed DROP CONSTRAINT rekeyed_pkey, ADD PRIMARY KEY (id, n)",
     );
-    for table in ["rekeyed", "narrow"] {
-        // A restart ends the backoff.
-        test.keld(&["pipe", "pause", table]);
-        test.keld(&["pipe", "resume", table]);
-    }
+    test.restart("rekeyed");
+    test.restart("narrow");
     test.await_copies(&["rekeyed", "kept", "narrow"]);
     test.await_status("kept", "running", "");
     test.assert_no_dead_letters();
@@ -351,6 +223,7 @@ fn empty_arrays_are_copied_and_uncapturable_columns_and_keys_are_named() {
     test.await_lake(&["lists"]);
 
     test.await_status("db", "running", "changes have no values for public.sums.twice (generated)");
+    test.database.follow(&test.node, "db", &["source.snapshot.migrations=false", "--replace"]);
     test.await_status("db", "running", "copies can lose rows of public.ranks when");
 }
 

@@ -1,0 +1,83 @@
+//! Runs a pipe on one node at a time.
+//!
+//! The leader is the member of the pipe's consumer group that is assigned the only partition of
+//! `__keld_pipes`.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use keld_client::{ConsumerConfig, RebalanceEvent};
+use keld_pipes::TOPIC;
+use keld_types::TopicName;
+use tokio::sync::watch;
+
+use crate::pipe_context::{GroupWait, LEAVE_TIMEOUT, PipeContext, join};
+use crate::sink_positions::Offsets;
+
+/// The poll timeout of the consumer whose group membership elects the leader.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the future that `start` returns for as long as this node is the leader, and commits each
+/// new value of `commits` to the group. Returns the error, or `None` if the pipe was cancelled.
+pub(crate) async fn run_as_leader<'a>(
+    job: &PipeContext,
+    start: &(dyn Fn() -> BoxFuture<'a, Result<Infallible, String>> + Sync),
+    mut commits: Option<watch::Receiver<Offsets>>,
+) -> Option<String> {
+    let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
+    let mut consumer = match join(&job.place.client, &job.pipe, topics, config) {
+        Ok(consumer) => consumer,
+        Err(error) => return Some(error.to_string()),
+    };
+    job.report.is("waiting", "another node runs the pipe");
+    let mut running: Option<BoxFuture<'a, Result<Infallible, String>>> = None;
+    let mut group_wait = GroupWait::new(&job.report);
+    let ended = loop {
+        let run = async {
+            match &mut running {
+                Some(run) => run.await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = job.end.cancelled() => break None,
+            Err(reason) = run => break Some(reason),
+            polled = consumer.poll(POLL_TIMEOUT) => {
+                if let Err(error) = polled {
+                    break Some(error.to_string());
+                }
+            }
+        }
+        group_wait.update(&consumer);
+        for event in consumer.take_events() {
+            running = None;
+            if let RebalanceEvent::Assigned(partitions) = event
+                && !partitions.is_empty()
+            {
+                // The partition serves only for leader election.
+                consumer.pause(&partitions).ok();
+                running = Some(start());
+            }
+        }
+        match running {
+            Some(_) => job.report.is("running", ""),
+            None => job.report.is("waiting", "another node runs the pipe"),
+        }
+
+        if let Some(commits) = &mut commits
+            && running.is_some()
+            && commits.has_changed().unwrap_or(false)
+        {
+            let offsets = commits.borrow_and_update().clone();
+            if consumer.commit_offsets(&offsets).await.is_err() {
+                commits.mark_changed();
+            }
+        }
+    };
+    drop(running);
+    // Leave the group, so that failover need not wait for the session timeout.
+    consumer.close(LEAVE_TIMEOUT).await.ok();
+    ended
+}

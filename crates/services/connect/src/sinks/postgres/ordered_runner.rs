@@ -1,0 +1,328 @@
+//! Runs the `postgres` sink with `sink.transactions=true`: one node reads all partitions in the
+//! source's commit order, and commits only between the source's transactions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use keld_client::{Admin, ClientError, OffsetAndMetadata, Schemas, SharedLog};
+use keld_pipes::change_event::{SnapshotMark, snapshot_end};
+use keld_pipes::commit_order::{COUNTER_KEY, OrderCounter};
+use keld_pipes::{Counts, Item, Payload};
+use keld_types::{GroupId, Offset, TopicName, TopicPartition};
+use serde::Deserialize as _;
+use serde_json::Value;
+use tokio::sync::watch;
+
+use super::PostgresSink;
+use super::transactions::TransactionError;
+use crate::config_store::make_topic;
+use crate::connector_traits::{Sink as _, SinkContext};
+use crate::leader_election::run_as_leader;
+use crate::lookup_table_loader::Lookups;
+use crate::ordered_records::OrderedRecords;
+use crate::pipe_context::PipeContext;
+use crate::postgres::PgConnection;
+use crate::postgres::captured_tables::KEY_PREFIX;
+use crate::schema_decoding::decode;
+use crate::sink_positions::{Offsets, noted_position, position_note};
+use crate::source_offsets::{self, PositionReader};
+
+/// How often the sink reviews the database, and how long it waits for the source.
+const POLL: Duration = Duration::from_secs(1);
+
+/// The sink sends its buffered records to the database when it has this many, or this many bytes.
+const BUFFER_RECORDS_MAX: usize = 5000;
+const BUFFER_BYTES_MAX: usize = 4 << 20;
+
+/// The ID and the partition count of each input topic that exists.
+type InputTopics = BTreeMap<TopicName, (String, usize)>;
+
+/// The reason why the sink stopped.
+#[derive(Debug, thiserror::Error)]
+enum RunError {
+    #[error(
+        "sink.transactions=true needs source.transactions=true in pipe {0}, which must be a postgres source"
+    )]
+    Unnumbered(String),
+    #[error("sink.transactions=true needs the topics of one source, but these are from {0}")]
+    SeveralSources(String),
+    #[error(
+        "the destination is at offset {stored} of {partition}, but the topic starts at offset \
+         {start}: restore a later state of the destination, or accept the gap: pause the pipe and \
+         run keld group reset {group} {} --to earliest --execute",
+        .partition.topic
+    )]
+    Gap { partition: TopicPartition, stored: Offset, start: Offset, group: GroupId },
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<String> for RunError {
+    fn from(reason: String) -> Self {
+        Self::Other(reason)
+    }
+}
+
+/// Runs the sink. Returns the error if it failed, or `None` if it was cancelled.
+pub(crate) async fn run(job: &PipeContext, lookups: &Lookups, ctx: SinkContext) -> Option<String> {
+    let (commits, committed) = watch::channel(Offsets::new());
+    let (ctx, commits) = (&ctx, &commits);
+    let start = move || -> BoxFuture<'_, Result<Infallible, String>> {
+        Box::pin(async move {
+            lookups.ready().await;
+            loop {
+                let run = async { Runner::open(job, lookups, ctx, commits).await?.run().await };
+                if let Err(error) = run.await {
+                    return Err(error.to_string());
+                }
+            }
+        })
+    };
+    run_as_leader(job, &start, Some(committed)).await
+}
+
+struct Runner<'a> {
+    job: &'a PipeContext,
+    lookups: &'a Lookups,
+    /// The offsets for the consumer group, which show the lag and reveal a restored database.
+    commits: &'a watch::Sender<Offsets>,
+    schemas: Schemas,
+    sink: PostgresSink,
+    records: OrderedRecords,
+    /// The connection, while it has an open transaction.
+    transaction: Option<PgConnection>,
+    buffer: BTreeMap<TopicName, Vec<Item>>,
+    /// The records of the open transaction, by topic.
+    counts: BTreeMap<String, Counts>,
+}
+
+impl<'a> Runner<'a> {
+    /// Finds the offset at which the database needs each partition.
+    async fn open(
+        job: &'a PipeContext,
+        lookups: &'a Lookups,
+        ctx: &SinkContext,
+        commits: &'a watch::Sender<Offsets>,
+    ) -> Result<Self, RunError> {
+        let client = &job.place.client;
+        let mut sink = PostgresSink::new(ctx)?;
+        let (topics, partitions) = input_topics(job).await?;
+        sink.topics = topics;
+        sink.written = partitions.into_iter().map(|partition| (partition, 0)).collect();
+        let mut connection = sink.connected().await?;
+        sink.written = sink.stored_offsets(&mut connection).await?;
+        sink.release(connection, true);
+
+        let mut committed = BTreeMap::new();
+        let admin = Admin::new(client.clone());
+        for (partition, commit) in admin.list_group_offsets(&sink.group, None).await? {
+            committed.extend(commit.ok().map(|commit| (partition, commit)));
+        }
+        let mut starts = Vec::new();
+        for (partition, stored) in sink.written.clone() {
+            let log = SharedLog::sharing(client, partition.clone(), 0);
+            let start = log.start().await?;
+            let stored = Offset::new(stored);
+            // A commit without a note is a user's reset, and one with a note repeats `keld_offsets`.
+            let next = match committed.get(&partition) {
+                Some(commit) if commit.metadata.is_empty() => commit.offset.max(start).max(stored),
+                Some(it) if noted_position(&it.metadata, sink.topic_id(&partition.topic)) > 0 => {
+                    stored
+                }
+                _ => start.max(stored),
+            };
+            if next < start {
+                return Err(RunError::Gap { partition, stored, start, group: sink.group });
+            }
+            starts.push((partition, next));
+        }
+
+        Ok(Self {
+            job,
+            lookups,
+            commits,
+            schemas: Schemas::new(client),
+            sink,
+            records: OrderedRecords::new(client, starts),
+            transaction: None,
+            buffer: BTreeMap::new(),
+            counts: BTreeMap::new(),
+        })
+    }
+
+    /// Copies until the input topics change or the database is restored.
+    async fn run(mut self) -> Result<(), RunError> {
+        let job = self.job;
+        let clock = &*job.place.env.clock;
+        make_topic(&job.place.client, source_offsets::TOPIC).await?;
+        let mut positions = PositionReader::new(&job.place.client, "").await?;
+        let mut applied = None;
+        let mut review_at = clock.monotonic();
+        loop {
+            positions.catch_up().await?;
+            let (open_unit, warning) = source_progress(&positions.known, &self.sink.topics)?;
+            let is_due = clock.monotonic() >= review_at;
+            // A topic or a partition that is new now may have records of the complete units.
+            if (is_due || open_unit != applied) && input_topics(job).await?.0 != self.sink.topics {
+                return Ok(());
+            }
+            if let Some(unit) = open_unit.filter(|_| open_unit != applied) {
+                self.apply(unit).await?;
+                applied = open_unit;
+            }
+
+            if is_due {
+                let wait = job.report.wait_for_destination();
+                let review = self.sink.review().await?;
+                drop(wait);
+                if !review.rewinds.is_empty() {
+                    tracing::warn!(
+                        pipe = job.pipe.name,
+                        "the database has lost records: rewinding"
+                    );
+                    return Ok(());
+                }
+                job.report.differs(review.difference);
+                // The supervisor warns of a missing topic.
+                if self.sink.topics.len() == job.pipe.consumed_topics().count() {
+                    job.report.warn(&warning.or(review.warning).unwrap_or_default());
+                }
+                review_at = clock.monotonic() + POLL;
+            }
+            positions.wait(POLL).await?;
+        }
+    }
+
+    /// Writes all units before `open_unit`.
+    async fn apply(&mut self, open_unit: i64) -> Result<(), RunError> {
+        self.records.extend(open_unit).await?;
+        let mut buffered = 0;
+        let mut bytes = 0;
+        while let Some((item, ends_unit)) = self.records.next().await? {
+            buffered += 1;
+            if let Payload::Bytes(value) = &item.value {
+                bytes += value.len();
+            }
+            self.add(item).await?;
+
+            let is_full = buffered >= BUFFER_RECORDS_MAX || bytes >= BUFFER_BYTES_MAX;
+            if is_full || ends_unit && self.transaction.is_some() {
+                self.flush(ends_unit).await?;
+                buffered = 0;
+                bytes = 0;
+            }
+        }
+        self.flush(true).await
+    }
+
+    /// Decodes, transforms and buffers a record.
+    async fn add(&mut self, mut item: Item) -> Result<(), RunError> {
+        let topic = TopicName::new(item.topic.as_str());
+        let decoding = self.sink.decoding();
+        let decoded = decode(&mut self.schemas, &mut item, decoding).await?;
+        let is_kept = decoded
+            .and_then(|_| self.lookups.carry(&mut item).map_err(|(_, reason)| reason))
+            .map_err(|reason| TransactionError::rejected(&topic, &item, reason))?;
+
+        let counts = self.counts.entry(topic.to_string()).or_default();
+        counts.written += u64::from(is_kept && !SnapshotMark::of(&item.headers).is_empty);
+        counts.filtered += u64::from(!is_kept);
+        if let Some(item) = if is_kept { Some(item) } else { snapshot_end(&item) } {
+            self.buffer.entry(topic).or_default().push(item);
+        }
+        Ok(())
+    }
+
+    /// Sends the buffered records to the database, and commits if they end a unit.
+    async fn flush(&mut self, ends_unit: bool) -> Result<(), RunError> {
+        self.job.permissions.check_inputs(&self.job.pipe)?;
+        let positions = self.records.positions();
+        let is_stored =
+            |(at, next): &(TopicPartition, Offset)| self.sink.written.get(at) == Some(&next.get());
+        if !positions.iter().all(is_stored) {
+            let _wait = self.job.report.wait_for_destination();
+            let mut connection = match self.transaction.take() {
+                Some(connection) => connection,
+                None => self.sink.begin_transaction().await?,
+            };
+            for (topic, items) in std::mem::take(&mut self.buffer) {
+                self.sink.write_in_transaction(&mut connection, &topic, &items).await?;
+            }
+            if !ends_unit {
+                self.transaction = Some(connection);
+                return Ok(());
+            }
+            self.sink.commit_transaction(connection, positions.clone()).await?;
+            self.job.report.count(std::mem::take(&mut self.counts));
+        }
+
+        let commit = |(at, offset): (TopicPartition, Offset)| {
+            let metadata = position_note(self.sink.topic_id(&at.topic), offset.get());
+            (at, OffsetAndMetadata { offset, metadata })
+        };
+        self.commits.send_replace(positions.into_iter().map(commit).collect());
+        Ok(())
+    }
+}
+
+/// The pipe's input topics that exist now, and their partitions.
+async fn input_topics(
+    job: &PipeContext,
+) -> Result<(InputTopics, Vec<TopicPartition>), ClientError> {
+    let names: Vec<TopicName> = job.pipe.consumed_topics().map(TopicName::new).collect();
+    let metadata = job.place.client.refresh_topics(names.clone(), false).await?;
+
+    let mut topics = InputTopics::new();
+    let mut partitions = Vec::new();
+    for name in names {
+        let Some(topic) = metadata.topics.get(&name) else { continue };
+        partitions
+            .extend(topic.partitions.iter().map(|it| TopicPartition::new(name.clone(), it.index)));
+        topics.insert(name, (topic.id.to_string(), topic.partitions.len()));
+    }
+    Ok((topics, partitions))
+}
+
+/// Finds the source of `topics` in the stored `positions` of all sources. Returns its first
+/// incomplete unit, and a warning about a topic that has no source.
+fn source_progress(
+    positions: &BTreeMap<String, Value>,
+    topics: &InputTopics,
+) -> Result<(Option<i64>, Option<String>), RunError> {
+    // A deleted pipe may have written to the same topic, so the newest description counts.
+    let mut newest: BTreeMap<&str, (Option<i64>, &str)> = BTreeMap::new();
+    for (key, table) in positions {
+        let Some((pipe, name)) = key.split_once("/*/") else { continue };
+        let Some(topic) = name.strip_prefix(KEY_PREFIX) else { continue };
+        let found = (table["since_ms"].as_i64(), pipe);
+        newest.entry(topic).and_modify(|known| *known = found.max(*known)).or_insert(found);
+    }
+
+    let mut sources = BTreeSet::new();
+    let mut warning = None;
+    for topic in topics.keys() {
+        if let Some((_, pipe)) = newest.get(topic.as_str()) {
+            sources.insert(*pipe);
+        } else {
+            warning = Some(format!(
+                "no source of this cluster has written {topic}, so sink.transactions=true cannot \
+                 order its records"
+            ));
+        }
+    }
+    if sources.len() > 1 {
+        return Err(RunError::SeveralSources(Vec::from_iter(sources).join(" and ")));
+    }
+
+    let Some(source) = sources.pop_first() else { return Ok((None, warning)) };
+    let counter = positions.get(&format!("{source}/*/{COUNTER_KEY}"));
+    let counter = counter.and_then(|counter| OrderCounter::deserialize(counter).ok());
+    let counter = counter.ok_or_else(|| RunError::Unnumbered(source.to_owned()))?;
+    Ok((Some(counter.unit), warning))
+}

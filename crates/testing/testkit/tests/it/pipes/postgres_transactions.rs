@@ -1,0 +1,90 @@
+//! A PostgreSQL copy with `sink.transactions=true` shows only states that its source has had.
+
+use super::postgres_copy_fixture::Fixture;
+use super::try_read;
+use keld_testkit::eventually;
+
+const SCHEMA: &str = "
+    CREATE TABLE owners (id int PRIMARY KEY, code int UNIQUE, boss int REFERENCES owners, body text);
+    ALTER TABLE owners ALTER body SET STORAGE EXTERNAL;
+    CREATE TABLE accounts (id int PRIMARY KEY, balance int,
+        of_owner int REFERENCES owners ON DELETE CASCADE ON UPDATE CASCADE);
+    CREATE TABLE fees (amount int); ALTER TABLE fees REPLICA IDENTITY FULL;
+    CREATE TABLE bulk (id int PRIMARY KEY)";
+
+/// Notes the state of the copy at each commit of the sink.
+const WATCH: &str = "
+    CREATE TABLE seen (total bigint, orphans bigint, bulk_rows bigint);
+    CREATE FUNCTION watch() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+      INSERT INTO seen SELECT
+        (SELECT sum(balance) FROM accounts) + (SELECT coalesce(sum(amount), 0) FROM fees),
+        (SELECT count(*) FROM accounts WHERE of_owner NOT IN (SELECT id FROM owners)),
+        (SELECT count(*) FROM bulk);
+      RETURN NULL; END $$;
+    CREATE CONSTRAINT TRIGGER watch AFTER INSERT OR UPDATE ON keld_offsets INITIALLY DEFERRED
+      FOR EACH ROW WHEN (new.part >= 0) EXECUTE FUNCTION watch();
+    ALTER TABLE keld_offsets ENABLE ALWAYS TRIGGER watch";
+
+#[test]
+fn transactions_are_applied_whole_and_in_commit_order() {
+    let tables = ["accounts", "bulk", "fees", "owners"];
+    let mut test = Fixture::start(
+        SCHEMA,
+        "INSERT INTO owners SELECT n, n, 9, repeat(md5(n::text), 70) FROM generate_series(1, 9) n;
+         INSERT INTO accounts SELECT n, 100, n FROM generate_series(1, 9) n; INSERT INTO fees VALUES (0)",
+        &tables,
+    );
+    let await_records = |table: &str, count: usize| {
+        eventually(&format!("{table} is in its topic"), || {
+            let keys = try_read(&test.node, &format!("db.public.{table}"), "%k\n")?;
+            (keys.len() == count).then_some(()).ok_or(format!("{keys:?}"))
+        });
+    };
+    await_records("owners", 9);
+    // These records have no order header, like those of earlier releases.
+    test.database.sql("UPDATE owners SET id = id + 10 WHERE id < 9; INSERT INTO bulk VALUES (0)");
+    await_records("bulk", 1);
+    test.try_copy("copy", &tables, &["sink.transactions=true", "sink.truncate=true"]).ok();
+    test.await_status("copy", "failed", "needs source.transactions=true in pipe db");
+    test.database.follow(&test.node, "db", &["source.transactions=true", "--replace"]);
+    test.await_copies(&tables);
+
+    test.database.script("copy", WATCH);
+    let transfer = |n: i32| {
+        format!(
+            "BEGIN; UPDATE accounts SET balance = balance - 3 WHERE id = {} % 9 + 1;
+             INSERT INTO fees VALUES (1); UPDATE accounts SET balance = balance + 2 WHERE id = 5; COMMIT;",
+            n * 7
+        )
+    };
+    test.database.script("postgres", &(0..40).map(transfer).collect::<String>());
+    test.database.script(
+        "postgres",
+        "BEGIN; UPDATE accounts SET balance = balance - 1 WHERE id = 1;
+         INSERT INTO bulk SELECT generate_series(1, 21000); INSERT INTO fees VALUES (1); COMMIT;
+         UPDATE owners SET id = id + 100 WHERE id <> 9;
+         BEGIN; UPDATE owners SET code = 0 WHERE code = 1; UPDATE owners SET code = 1 WHERE code = 2;
+         UPDATE owners SET code = 2 WHERE code = 0; COMMIT;
+         BEGIN; INSERT INTO fees SELECT balance FROM accounts WHERE id = 3;
+         DELETE FROM owners WHERE code = 3; DELETE FROM fees WHERE amount = 0; COMMIT",
+    );
+    test.node.kill();
+    test.node.start().unwrap_or_else(|error| panic!("start: {error:#}"));
+    test.await_copies(&tables);
+
+    // A rejected row holds back its whole transaction.
+    test.database.script("copy", "ALTER TABLE fees ADD CONSTRAINT small CHECK (amount < 500)");
+    test.database.sql(
+        "TRUNCATE bulk; INSERT INTO bulk VALUES (1);
+         UPDATE accounts SET balance = balance - 500 WHERE id = 1; INSERT INTO fees VALUES (500)",
+    );
+    test.await_status("copy", "failed", "so its transaction is not applied");
+    assert_eq!(test.database.ask_in("copy", "SELECT count(*) FROM bulk"), Ok("21001\n".to_owned()));
+    test.database.script("copy", "ALTER TABLE fees DROP CONSTRAINT small");
+    test.restart("copy");
+    test.await_copies(&tables);
+
+    let seen = test.database.ask_in("copy", "SELECT DISTINCT * FROM seen ORDER BY 3");
+    assert_eq!(seen, Ok("900|0|1\n900|0|21001\n".to_owned()));
+    test.assert_no_dead_letters();
+}
