@@ -236,9 +236,9 @@ pub(crate) fn is_free(fields: &[Field], name: &str) -> bool {
 }
 
 impl Schema {
-    /// Parses an Iceberg schema. The error is the name of a column that cannot be parsed.
-    pub(crate) fn of_json(schema: &Value, last_id: i64) -> Result<Self, String> {
-        let fields = schema["fields"].as_array().into_iter().flatten();
+    /// Parses the `fields` of an Iceberg schema. The error is the name of an unsupported column.
+    pub(crate) fn of_fields(fields: &Value, last_id: i64) -> Result<Self, String> {
+        let fields = fields.as_array().into_iter().flatten();
         let field = |value: &Value| Field::of_json(value).ok_or_else(|| value["name"].to_string());
         let fields = fields.map(field).collect::<Result<_, _>>()?;
         Ok(Self { fields, last_id: i32::try_from(last_id).unwrap_or(i32::MAX) })

@@ -75,21 +75,6 @@ fn months(days: i64) -> i64 {
 }
 
 impl PartitionSpec {
-    /// Parses an Iceberg partition spec. Returns `None` if it is malformed or uses a transform
-    /// other than `year`, `month`, `day` and `hour`.
-    pub(crate) fn of_json(spec: &Value) -> Option<Self> {
-        let field = |field: &Value| {
-            Some(PartitionField {
-                id: field["field-id"].as_i64()?,
-                name: field["name"].as_str()?.to_owned(),
-                source_id: i32::try_from(field["source-id"].as_i64()?).ok()?,
-                transform: TimeTransform::parse(field["transform"].as_str()?)?,
-            })
-        };
-        let fields = spec["fields"].as_array()?.iter().map(field).collect::<Option<_>>()?;
-        Some(Self { id: spec["spec-id"].as_i64()?, fields })
-    }
-
     pub(crate) fn fields_json(&self) -> Value {
         let field = |field: &PartitionField| {
             json!({

@@ -9,6 +9,7 @@
 //! | `data/deletes-TOKEN-N.parquet` | position deletes |
 
 mod commit;
+mod metadata;
 mod rest_catalog_messages;
 mod snapshot_expiry;
 
@@ -18,6 +19,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 pub use self::commit::{Commit, CommitContext, CommitError, Isolation, TableChange};
+use self::metadata::{Metadata, NO_PARTITION_ID, Snapshot, StoredSpec};
 use crate::data_file::{Content, DataFile, relative_path};
 use crate::error::TableError;
 use crate::iceberg_schema::{Field, Schema, is_free};
@@ -38,8 +40,7 @@ pub struct Table {
     location: String,
     /// The number of the metadata file, or `None` if a catalog names that file.
     version: Option<u64>,
-    /// The metadata, with its snapshots in commit order. Null for a table without commits.
-    document: Value,
+    document: Metadata,
     schema: Schema,
     manifests: Vec<Manifest>,
 }
@@ -54,17 +55,6 @@ pub enum ManifestScope {
     All,
 }
 
-/// The elements of a JSON array, or none for another value.
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The current schema in a metadata document.
-fn schema_of(document: &Value) -> &Value {
-    let mut schemas = items(&document["schemas"]).iter();
-    schemas.find(|it| it["schema-id"] == document["current-schema-id"]).unwrap_or(&Value::Null)
-}
-
 impl Table {
     /// The path of a version's metadata file, relative to the table.
     pub fn path_of(version: u64) -> String {
@@ -73,11 +63,10 @@ impl Table {
 
     /// An empty table at version 0.
     pub fn new(location: &str) -> Self {
-        let (location, document) = (location.to_owned(), Value::Null);
         Self {
-            location,
+            location: location.to_owned(),
             version: Some(0),
-            document,
+            document: Metadata::default(),
             schema: Schema::default(),
             manifests: Vec::new(),
         }
@@ -106,17 +95,24 @@ impl Table {
         if document["format-version"] != 2 {
             return Err(unsupported("only version 2 of the Iceberg format is supported"));
         }
-        let is_map = |name: &str| document[name].is_null() || document[name].is_object();
-        let location =
-            document["location"].as_str().filter(|_| is_map("properties") && is_map("refs"));
-        let malformed = || TableError::Corrupt(format!("{source}: the metadata is malformed"));
-        let location = location.ok_or_else(malformed)?.trim_end_matches('/').to_owned();
-        if let Some(snapshots) = document.get_mut("snapshots").and_then(Value::as_array_mut) {
-            snapshots
-                .sort_by_key(|it| (it["sequence-number"].as_i64(), it["timestamp-ms"].as_i64()));
+
+        // Some writers have null for an empty list.
+        if let Some(fields) = document.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
         }
-        let last_id = document["last-column-id"].as_i64().unwrap_or_default();
-        let schema = Schema::of_json(schema_of(&document), last_id)
+        let malformed = |reason: String| {
+            TableError::Corrupt(format!("{source}: the metadata is malformed: {reason}"))
+        };
+        let mut document: Metadata =
+            serde_json::from_value(document).map_err(|error| malformed(error.to_string()))?;
+        if document.location.is_empty() {
+            return Err(malformed("it has no location".to_owned()));
+        }
+
+        let location = document.location.trim_end_matches('/').to_owned();
+        document.snapshots.sort_by_key(|it| (it.sequence_number, it.timestamp_ms));
+        let fields = document.current_schema().map_or(&Value::Null, |schema| &schema.fields);
+        let schema = Schema::of_fields(fields, document.last_column_id)
             .map_err(|name| unsupported(&format!("column {name} has an unsupported type")))?;
         Ok(Self { location, version, document, schema, manifests: Vec::new() })
     }
@@ -138,38 +134,32 @@ impl Table {
 
     /// The value of a table property.
     pub fn property(&self, name: &str) -> Option<&str> {
-        self.document["properties"][name].as_str()
+        self.document.properties.get(name).map(String::as_str)
     }
 
     /// Whether `self` and `other` are versions of the same Iceberg table.
     pub fn is_same_table(&self, other: &Self) -> bool {
-        self.document["table-uuid"] == other.document["table-uuid"]
+        self.document.table_uuid == other.document.table_uuid
     }
 
     /// Whether this version of the Iceberg table still contains the snapshot that was current in
     /// the version `earlier`.
     pub fn includes(&self, earlier: &Self) -> bool {
         let Some(snapshot) = earlier.snapshot() else { return true };
-        self.snapshots().iter().any(|known| known["snapshot-id"] == snapshot["snapshot-id"])
+        self.document.snapshots.iter().any(|known| known.snapshot_id == snapshot.snapshot_id)
     }
 
     /// Whether this version of the Iceberg table has only snapshots newer than the one that the
     /// commit `attempt` created. The absence of that snapshot then proves nothing: the commit may
     /// have succeeded, and its snapshot expired since.
     pub fn may_have_expired(&self, attempt: &Self) -> bool {
-        let sequence = |snapshot: &Value| snapshot["sequence-number"].as_i64();
-        let pair = self.snapshots().first().zip(attempt.snapshot());
-        pair.is_some_and(|(oldest, attempted)| sequence(oldest) > sequence(attempted))
+        let pair = self.document.snapshots.first().zip(attempt.snapshot());
+        pair.is_some_and(|(oldest, attempted)| oldest.sequence_number > attempted.sequence_number)
     }
 
-    fn snapshots(&self) -> &[Value] {
-        items(&self.document["snapshots"])
-    }
-
-    fn snapshot(&self) -> Option<&Value> {
-        self.snapshots()
-            .iter()
-            .rfind(|it| it["snapshot-id"] == self.document["current-snapshot-id"])
+    fn snapshot(&self) -> Option<&Snapshot> {
+        let id = self.document.current_snapshot_id?;
+        self.document.snapshots.iter().rfind(|snapshot| snapshot.snapshot_id == id)
     }
 
     pub(crate) fn has_snapshot(&self) -> bool {
@@ -178,7 +168,7 @@ impl Table {
 
     /// The location of the current snapshot's manifest list, if there is a snapshot.
     pub fn list_path(&self) -> Option<&str> {
-        Some(self.snapshot()?["manifest-list"].as_str().unwrap_or_default())
+        Some(self.snapshot()?.manifest_list.as_deref().unwrap_or_default())
     }
 
     /// Parses the manifest list.
@@ -261,36 +251,36 @@ impl Table {
         if self.manifests.iter().all(|manifest| manifest.loaded.is_some()) {
             return Some(self.all_files().map(|file| file.bytes).sum());
         }
-        self.snapshot()?["summary"]["total-files-size"].as_str()?.parse().ok()
+        self.snapshot()?.summary_value("total-files-size")?.parse().ok()
     }
 
     /// Returns the IDs of the Iceberg fields that the table's partition specs, sort orders or
     /// identifier fields refer to.
     pub(crate) fn pinned_ids(&self) -> BTreeSet<i32> {
-        let lists = ["partition-specs", "sort-orders"].map(|name| items(&self.document[name]));
-        let fields = lists.into_iter().flatten().flat_map(|list| items(&list["fields"]));
-        let identifiers = items(&schema_of(&self.document)["identifier-field-ids"]);
-        let ids = fields.map(|field| &field["source-id"]).chain(identifiers);
-        ids.filter_map(|id| i32::try_from(id.as_i64()?).ok()).collect()
+        let specs = self.document.partition_specs.iter().flat_map(|spec| &spec.fields);
+        let orders = self.document.sort_orders.iter().flat_map(|order| &order.fields);
+        let identifiers =
+            self.document.current_schema().and_then(|it| it.identifier_field_ids.clone());
+        let sources = specs.chain(orders).filter_map(|field| field.source_id);
+        sources.chain(identifiers.unwrap_or_default()).collect()
     }
 
     /// The lower-case names of all partition fields. No new column may have one.
     pub(crate) fn partition_names(&self) -> BTreeSet<String> {
-        let specs = items(&self.document["partition-specs"]).iter();
-        let fields = specs.flat_map(|spec| items(&spec["fields"]));
-        fields.filter_map(|field| Some(field["name"].as_str()?.to_lowercase())).collect()
+        let fields = self.document.partition_specs.iter().flat_map(|spec| &spec.fields);
+        fields.filter_map(|field| Some(field.name.as_ref()?.to_lowercase())).collect()
     }
 
     /// Returns the Iceberg table's partition spec with this `id`. Fails if Keld cannot write files
     /// for it: Keld supports only time transforms, such as `day`, of top-level columns.
     fn spec(&self, id: i64) -> Result<PartitionSpec, TableError> {
-        if self.document.is_null() {
+        if !self.document.has_commits() {
             return Ok(PartitionSpec::default());
         }
-        let spec = items(&self.document["partition-specs"]).iter().find(|it| it["spec-id"] == id);
+        let spec = self.document.partition_specs.iter().find(|it| it.spec_id == id);
         let is_top_level =
             |field: &PartitionField| self.schema.fields.iter().any(|it| it.id == field.source_id);
-        let spec = spec.and_then(PartitionSpec::of_json);
+        let spec = spec.and_then(StoredSpec::parse);
         spec.filter(|spec| spec.fields.iter().all(is_top_level)).ok_or_else(|| {
             TableError::Unsupported(format!(
                 "{} is partitioned in a way that is not supported: use only the transforms year, \
@@ -301,7 +291,7 @@ impl Table {
     }
 
     fn default_spec_id(&self) -> i64 {
-        self.document["default-spec-id"].as_i64().unwrap_or_default()
+        self.document.default_spec_id
     }
 
     /// Returns the partition spec whose only field applies `transform` to `column`. Reuses a
@@ -312,17 +302,17 @@ impl Table {
         column: &Field,
         transform: TimeTransform,
     ) -> PartitionSpec {
-        let specs = items(&self.document["partition-specs"]);
+        let specs = &self.document.partition_specs;
         let is_wanted = |spec: &PartitionSpec| matches!(&spec.fields[..], [it] if it.source_id == column.id && it.transform == transform);
-        if let Some(spec) = specs.iter().filter_map(PartitionSpec::of_json).find(is_wanted) {
+        if let Some(spec) = specs.iter().filter_map(StoredSpec::parse).find(is_wanted) {
             return spec;
         }
         let mut name = format!("{}_{}", column.name, transform.name());
         while !is_free(&schema.fields, &name) {
             name.push('_');
         }
-        let field_id = self.document["last-partition-id"].as_i64().unwrap_or(999) + 1;
-        let last_id = specs.iter().filter_map(|spec| spec["spec-id"].as_i64()).max();
+        let field_id = self.document.last_partition_id.unwrap_or(NO_PARTITION_ID) + 1;
+        let last_id = specs.iter().map(|spec| spec.spec_id).max();
         let fields = vec![PartitionField { id: field_id, name, source_id: column.id, transform }];
         PartitionSpec { id: last_id.unwrap_or_default() + 1, fields }
     }

@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use super::metadata::{Metadata, MetadataLogEntry, Snapshot};
 use super::snapshot_expiry::REPLACED;
-use super::{MANIFEST_PREFIX, Table, items, schema_of};
+use super::{MANIFEST_PREFIX, Table};
 use crate::data_file::{Content, DataFile, relative_path};
 use crate::error::TableError;
-use crate::iceberg_schema::{Schema, fields_json};
+use crate::iceberg_schema::Schema;
 use crate::manifest::{self, Manifest, ManifestDraft, SnapshotNumbers};
 use crate::partition::PartitionSpec;
 
@@ -141,7 +142,7 @@ impl TableChange {
             || !table.is_same_table(base)
             || table.schema != base.schema
             || table.default_spec_id() != base.default_spec_id()
-            || table.document["partition-specs"] != base.document["partition-specs"]
+            || table.document.partition_specs != base.document.partition_specs
             || properties.any(|name| table.property(name) != base.property(name))
             || self.removed.iter().chain(&self.referenced).any(|path| !live.contains(&**path))
     }
@@ -150,7 +151,7 @@ impl TableChange {
 impl Table {
     /// The content of the metadata file.
     pub fn metadata(&self) -> Vec<u8> {
-        self.document.to_string().into_bytes()
+        serde_json::to_vec(&self.document).expect("all map keys are strings")
     }
 
     /// Returns the next version of the table's metadata, with `schema` as its schema and the same
@@ -158,18 +159,17 @@ impl Table {
     fn successor(&self, schema: &Schema, context: CommitContext) -> Self {
         let mut next = self.clone();
         let document = &mut next.document;
-        if document.is_null() {
-            *document = first(&self.location, context.random);
+        if !document.has_commits() {
+            *document = Metadata::first(&self.location, context.random);
         }
-        let updated_ms = document["last-updated-ms"].as_i64().unwrap_or_default();
-        document["last-updated-ms"] = context.now_ms.max(updated_ms).into();
+        let timestamp_ms = document.last_updated_ms;
+        document.last_updated_ms = context.now_ms.max(timestamp_ms);
         if let Some(version @ 1..) = self.version {
-            let path = format!("{}/{}", self.location, Self::path_of(version));
-            let entry = json!({ "timestamp-ms": updated_ms, "metadata-file": path });
-            push(&mut document["metadata-log"], entry);
+            let metadata_file = format!("{}/{}", self.location, Self::path_of(version));
+            document.metadata_log.push(MetadataLogEntry { timestamp_ms, metadata_file });
         }
         if *schema != self.schema {
-            set_schema(document, schema);
+            document.set_schema(schema);
         }
         (next.version, next.schema) = (self.version.map(|version| version + 1), schema.clone());
         next
@@ -190,42 +190,32 @@ impl Table {
             return Err(CommitError::Conflict);
         }
         let mut table = self.successor(&change.schema, context);
-        set_spec(&mut table.document, &change.spec);
+        table.document.set_spec(&change.spec);
         let numbers = SnapshotNumbers {
             // Snapshot ids must be positive.
             id: i64::try_from(context.random >> 66).unwrap_or_default() + 1,
-            sequence: table.document["last-sequence-number"].as_i64().unwrap_or_default() + 1,
+            sequence: table.document.last_sequence_number + 1,
         };
         let SnapshotNumbers { id, sequence } = numbers;
         let Manifests { all, new: mut files, replaced } = table.next_manifests(change, numbers)?;
         let list_path = format!("{}/metadata/{id}-list.avro", self.location);
         let list = manifest::write_list(&all, numbers).map_err(|it| self.corrupt(it))?;
-        let now_ms = table.document["last-updated-ms"].as_i64().unwrap_or_default();
-        let mut snapshot = json!({
-            "snapshot-id": id,
-            "sequence-number": sequence,
-            "timestamp-ms": now_ms,
-            "summary": self.summary(change, &replaced),
-            "manifest-list": list_path,
-            "schema-id": table.document["current-schema-id"],
-        });
-        if let Some(parent) = self.snapshot() {
-            snapshot["parent-snapshot-id"] = parent["snapshot-id"].clone();
-        }
-        files.push((list_path, list));
+        files.push((list_path.clone(), list));
         table.manifests = all;
-        let document = &mut table.document;
-        for (name, value) in &change.properties {
-            document["properties"][name] = value.as_str().into();
-        }
-        document["last-sequence-number"] = sequence.into();
-        document["current-snapshot-id"] = id.into();
-        // The branch keeps its retention settings.
-        let mut main = document["refs"]["main"].as_object().cloned().unwrap_or_default();
-        main.extend([("snapshot-id".to_owned(), id.into()), ("type".to_owned(), "branch".into())]);
-        document["refs"]["main"] = main.into();
-        push(&mut document["snapshots"], snapshot);
-        push(&mut document["snapshot-log"], json!({ "timestamp-ms": now_ms, "snapshot-id": id }));
+
+        let now_ms = table.document.last_updated_ms;
+        let snapshot = Snapshot {
+            snapshot_id: id,
+            parent_snapshot_id: self.snapshot().map(|parent| parent.snapshot_id),
+            sequence_number: sequence,
+            timestamp_ms: now_ms,
+            summary: Some(self.summary(change, &replaced)),
+            manifest_list: Some(list_path),
+            schema_id: Some(table.document.current_schema_id),
+            other: Map::new(),
+        };
+        table.document.add_snapshot(snapshot);
+        table.document.properties.extend(change.properties.clone());
         let expired = table.expire(now_ms, context.history_ms);
         Ok(Commit { files, expired, table })
     }
@@ -245,8 +235,8 @@ impl Table {
             let draft = match merged.entry((spec_id, is_deletes)) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
-                    let schema = schema_of(&self.document);
-                    entry.insert(ManifestDraft::new(schema, &self.spec(spec_id)?, is_deletes))
+                    let schema = json!(self.document.current_schema());
+                    entry.insert(ManifestDraft::new(&schema, &self.spec(spec_id)?, is_deletes))
                 }
             };
             draft.add(file, numbers);
@@ -282,7 +272,11 @@ impl Table {
         Ok(manifests)
     }
 
-    fn summary(&self, change: &TableChange, replaced_manifests: &[String]) -> Map<String, Value> {
+    fn summary(
+        &self,
+        change: &TableChange,
+        replaced_manifests: &[String],
+    ) -> BTreeMap<String, String> {
         let added: Vec<&DataFile> = change.added.iter().collect();
         let removed: Vec<&DataFile> =
             self.all_files().filter(|file| change.removed.contains(&file.path)).collect();
@@ -292,8 +286,8 @@ impl Table {
             (false, true) => "append",
             (false, false) => "overwrite",
         };
-        let mut summary = Map::new();
-        summary.insert("operation".to_owned(), operation.into());
+        let mut summary = BTreeMap::new();
+        summary.insert("operation".to_owned(), operation.to_owned());
         type Measure = fn(&DataFile) -> i64;
         let counters: [(&str, &str, Measure); 6] = [
             ("data-files", "deleted", |it| (it.content == Content::Data).into()),
@@ -311,92 +305,20 @@ impl Table {
             // A total that the parent lacks is unknown.
             let before = self
                 .snapshot()
-                .map_or(Some(0), |parent| parent["summary"][&total].as_str()?.parse::<i64>().ok());
+                .map_or(Some(0), |parent| parent.summary_value(&total)?.parse::<i64>().ok());
             let numbers = [
                 (format!("added-{name}"), Some(more).filter(|it| *it > 0)),
                 (format!("{verb}-{name}"), Some(fewer).filter(|it| *it > 0)),
                 (total, before.map(|before| before + more - fewer)),
             ];
             for (name, number) in numbers {
-                summary.extend(number.map(|number| (name, number.to_string().into())));
+                summary.extend(number.map(|number| (name, number.to_string())));
             }
         }
         let replaced = replaced_manifests.iter().chain(&change.removed);
         let replaced: Value =
             replaced.filter_map(|path| relative_path(&self.location, path)).collect();
-        summary.insert(REPLACED.to_owned(), replaced.to_string().into());
+        summary.insert(REPLACED.to_owned(), replaced.to_string());
         summary
     }
-}
-
-/// Makes `schema` the current one. Like a catalog, it reuses the ID of an equal schema.
-fn set_schema(document: &mut Value, schema: &Schema) {
-    let schemas = items(&document["schemas"]);
-    let identifiers = &schema_of(document)["identifier-field-ids"];
-    let is_equal = |known: &&Value| {
-        known["identifier-field-ids"] == *identifiers
-            && Schema::of_json(known, 0).is_ok_and(|known| known.fields == schema.fields)
-    };
-    let id = match schemas.iter().find(is_equal) {
-        Some(known) => known["schema-id"].clone(),
-        None => {
-            let last_id = schemas.iter().filter_map(|known| known["schema-id"].as_i64()).max();
-            let id = last_id.map_or(0, |id| id + 1);
-            let fields = fields_json(&schema.fields);
-            let mut new = json!({ "type": "struct", "schema-id": id, "fields": fields });
-            if !identifiers.is_null() {
-                new["identifier-field-ids"] = identifiers.clone();
-            }
-            push(&mut document["schemas"], new);
-            id.into()
-        }
-    };
-    document["current-schema-id"] = id;
-    document["last-column-id"] = schema.last_id.into();
-}
-
-fn set_spec(document: &mut Value, spec: &PartitionSpec) {
-    if !items(&document["partition-specs"]).iter().any(|known| known["spec-id"] == spec.id) {
-        let new = json!({ "spec-id": spec.id, "fields": spec.fields_json() });
-        push(&mut document["partition-specs"], new);
-        let ids = spec.fields.iter().map(|field| field.id);
-        document["last-partition-id"] =
-            ids.chain(document["last-partition-id"].as_i64()).max().into();
-    }
-    document["default-spec-id"] = spec.id.into();
-}
-
-fn push(list: &mut Value, value: Value) {
-    match list {
-        Value::Array(values) => values.push(value),
-        other => *other = vec![value].into(),
-    }
-}
-
-/// The metadata document of a new table without snapshots.
-fn first(location: &str, random: u128) -> Value {
-    let digits = format!("{random:032x}");
-    let part = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
-    let uuid = [part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-");
-    json!({
-        "format-version": 2,
-        "table-uuid": uuid,
-        "location": location,
-        "last-sequence-number": 0,
-        "last-updated-ms": 0,
-        "last-column-id": 0,
-        "schemas": [],
-        "current-schema-id": 0,
-        "partition-specs": [{ "spec-id": 0, "fields": [] }],
-        "default-spec-id": 0,
-        "last-partition-id": 999,
-        "properties": {},
-        "current-snapshot-id": null,
-        "snapshots": [],
-        "snapshot-log": [],
-        "metadata-log": [],
-        "sort-orders": [{ "order-id": 0, "fields": [] }],
-        "default-sort-order-id": 0,
-        "refs": {},
-    })
 }

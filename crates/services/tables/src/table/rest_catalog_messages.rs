@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::{Table, items};
+use super::Table;
+use super::metadata::MAIN;
 use crate::error::TableError;
 use crate::iceberg_schema::{Schema, fields_json};
 
@@ -46,61 +47,64 @@ impl Table {
     /// if another writer has changed it first.
     pub fn update_request(&self, base: &Self) -> Vec<u8> {
         let (old, new) = (&base.document, &self.document);
-        let main = base.snapshot().map(|snapshot| &snapshot["snapshot-id"]);
+        let main = base.snapshot().map(|snapshot| snapshot.snapshot_id);
         let mut requirements = vec![
-            json!({ "type": "assert-table-uuid", "uuid": old["table-uuid"] }),
-            json!({ "type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": main }),
-            json!({ "type": "assert-current-schema-id", "current-schema-id": old["current-schema-id"] }),
-            json!({ "type": "assert-default-spec-id", "default-spec-id": old["default-spec-id"] }),
+            json!({ "type": "assert-table-uuid", "uuid": old.table_uuid }),
+            json!({ "type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": main }),
+            json!({ "type": "assert-current-schema-id", "current-schema-id": old.current_schema_id }),
+            json!({ "type": "assert-default-spec-id", "default-spec-id": old.default_spec_id }),
         ];
         let mut updates = Vec::new();
-        for schema in added(old, new, "schemas", "schema-id") {
-            let last_id = &new["last-column-id"];
+
+        let schemas = added(&old.schemas, &new.schemas, |schema| schema.schema_id);
+        for schema in &schemas {
+            let last_id = new.last_column_id;
             updates.push(
                 json!({ "action": "add-schema", "schema": schema, "last-column-id": last_id }),
             );
         }
-        if old["current-schema-id"] != new["current-schema-id"] {
-            let last_id = &old["last-column-id"];
+        if old.current_schema_id != new.current_schema_id {
+            let last_id = old.last_column_id;
             requirements.push(
                 json!({ "type": "assert-last-assigned-field-id", "last-assigned-field-id": last_id }),
             );
-            let id = selected(old, new, "schemas", "schema-id", &new["current-schema-id"]);
+            let id = selected(new.current_schema_id, schemas.last().map(|it| it.schema_id));
             updates.push(json!({ "action": "set-current-schema", "schema-id": id }));
         }
-        for spec in added(old, new, "partition-specs", "spec-id") {
+
+        let specs = added(&old.partition_specs, &new.partition_specs, |spec| spec.spec_id);
+        for spec in &specs {
             updates.push(json!({ "action": "add-spec", "spec": spec }));
         }
-        if old["default-spec-id"] != new["default-spec-id"] {
+        if old.default_spec_id != new.default_spec_id {
             requirements.push(json!({
                 "type": "assert-last-assigned-partition-id",
-                "last-assigned-partition-id": old["last-partition-id"],
+                "last-assigned-partition-id": old.last_partition_id,
             }));
-            let id = selected(old, new, "partition-specs", "spec-id", &new["default-spec-id"]);
+            let id = selected(new.default_spec_id, specs.last().map(|it| it.spec_id));
             updates.push(json!({ "action": "set-default-spec", "spec-id": id }));
         }
-        let is_later =
-            |it: &&Value| it["sequence-number"].as_i64() > old["last-sequence-number"].as_i64();
-        for snapshot in self.snapshots().iter().filter(is_later) {
+
+        for snapshot in
+            new.snapshots.iter().filter(|it| it.sequence_number > old.last_sequence_number)
+        {
             updates.push(json!({ "action": "add-snapshot", "snapshot": snapshot }));
         }
         if self.list_path() != base.list_path() {
-            let mut update = new["refs"]["main"].as_object().cloned().unwrap_or_default();
-            update.insert("action".to_owned(), "set-snapshot-ref".into());
-            update.insert("ref-name".to_owned(), "main".into());
-            updates.push(update.into());
+            let mut update = json!(new.refs.get(MAIN));
+            update["action"] = "set-snapshot-ref".into();
+            update["ref-name"] = MAIN.into();
+            updates.push(update);
         }
-        let properties = new["properties"].as_object().into_iter().flatten();
-        let changed = properties.filter(|(name, value)| old["properties"][name] != **value);
-        let changed: BTreeMap<&String, &Value> = changed.collect();
+        let mut changed = new.properties.clone();
+        changed.retain(|name, value| old.properties.get(name) != Some(&*value));
         if !changed.is_empty() {
             updates.push(json!({ "action": "set-properties", "updates": changed }));
         }
         // Some catalogs accept only one snapshot in each update.
-        for snapshot in added(new, old, "snapshots", "snapshot-id") {
-            updates.push(
-                json!({ "action": "remove-snapshots", "snapshot-ids": [snapshot["snapshot-id"]] }),
-            );
+        for snapshot in added(&new.snapshots, &old.snapshots, |snapshot| snapshot.snapshot_id) {
+            let ids = [snapshot.snapshot_id];
+            updates.push(json!({ "action": "remove-snapshots", "snapshot-ids": ids }));
         }
         json!({ "requirements": requirements, "updates": updates }).to_string().into_bytes()
     }
@@ -108,34 +112,23 @@ impl Table {
     /// Whether this table version has a higher last sequence number than `other`, which means that
     /// it has committed a later snapshot.
     pub fn is_ahead_of(&self, other: &Self) -> bool {
-        let sequence = |table: &Self| table.document["last-sequence-number"].as_i64();
-        sequence(self) > sequence(other)
+        self.document.last_sequence_number > other.document.last_sequence_number
     }
 
     /// The table properties whose names start with `prefix`.
     pub fn properties<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let all = self.document["properties"].as_object().into_iter().flatten();
-        let all = all.filter_map(|(name, value)| Some((&**name, value.as_str()?)));
+        let all = self.document.properties.iter().map(|(name, value)| (&**name, &**value));
         all.filter(move |(name, _)| name.starts_with(prefix))
     }
 }
 
-/// Returns the entries of the array field `list` that are in the metadata document `new` but not in
-/// `old`. Entries are matched by their field `id`.
-fn added<'a>(
-    old: &'a Value,
-    new: &'a Value,
-    list: &str,
-    id: &'a str,
-) -> impl Iterator<Item = &'a Value> + use<'a> {
-    let known = items(&old[list]);
-    items(&new[list]).iter().filter(move |entry| !known.iter().any(|known| known[id] == entry[id]))
+/// The entries of `new` whose `id` is not in `old`.
+fn added<'a, T>(old: &[T], new: &'a [T], id: fn(&T) -> i64) -> Vec<&'a T> {
+    new.iter().filter(|entry| old.iter().all(|known| id(known) != id(entry))).collect()
 }
 
-/// Returns the ID by which an Iceberg REST update request refers to the schema or partition spec
-/// with the ID `wanted`. If the same request adds that schema or spec, the catalog may renumber it,
-/// so the result is -1, which means "last added".
-fn selected(old: &Value, new: &Value, list: &str, id: &str, wanted: &Value) -> Value {
-    let is_last_added = added(old, new, list, id).last().is_some_and(|entry| entry[id] == *wanted);
-    if is_last_added { (-1).into() } else { wanted.clone() }
+/// The ID by which an update request refers to the schema or partition spec `wanted`. The catalog
+/// may renumber one that the same request adds, so -1 stands for the `last_added`.
+fn selected(wanted: i64, last_added: Option<i64>) -> i64 {
+    if last_added == Some(wanted) { -1 } else { wanted }
 }

@@ -51,6 +51,26 @@ fn expiry_keeps_the_configured_number_of_snapshots() {
 }
 
 #[test]
+fn a_commit_keeps_the_metadata_that_other_engines_wrote() {
+    let mut table = MemoryTable::new(rules(Mode::Append));
+    table.append(&["{}"]);
+    let mut written: Value = serde_json::from_slice(&table.table.metadata()).expect("JSON");
+    let sorted = json!({ "transform": "identity", "source-id": 1, "direction": "desc" });
+    written["sort-orders"][0]["fields"] = json!([sorted]);
+    written["statistics"] = json!([{ "snapshot-id": i64::MAX, "ratio": 0.5 }]);
+    written["refs"]["main"]["max-ref-age-ms"] = 5.into();
+    written["metadata-log"] = Value::Null;
+    table.files.insert(format!("{LOCATION}/{}", Table::path_of(1)), written.to_string().into());
+    table.table = Arc::new(table.load(LOCATION, 1));
+    table.append(&["{}"]);
+
+    let next: Value = serde_json::from_slice(&table.table.metadata()).expect("JSON");
+    for path in ["/sort-orders", "/statistics", "/refs/main/max-ref-age-ms", "/snapshots/0"] {
+        assert_eq!(next.pointer(path), written.pointer(path), "{path}");
+    }
+}
+
+#[test]
 fn concurrent_writers_cannot_reuse_a_column_id() {
     let mut table = MemoryTable::new(rules(Mode::Append));
     table.append(&[r#"{"a":1}"#]);
