@@ -6,3 +6,4 @@ pub(crate) mod iceberg;
 pub(crate) mod objects;
 pub(crate) mod opensearch;
 pub(crate) mod postgres;
+mod schema_hints;

@@ -22,8 +22,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::Client;
-use keld_schemas::Schema;
-use keld_tables::{Mode, Record, TypeHint, committable_rows};
+use keld_tables::{Mode, Record, committable_rows};
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::postgres_column_types::SourceTypes;
@@ -31,6 +30,7 @@ pub(crate) use self::settings::declared_columns;
 use self::settings::{KIND, Settings};
 use self::snapshot_gate::SnapshotGate;
 use self::writer::{PartitionBuffer, TableWriter};
+use super::schema_hints::SchemaHints;
 use crate::connector_traits::{
     Batch, Review, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
@@ -60,9 +60,7 @@ const SHARED_KEY_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 struct TableSink {
     client: Client,
     settings: Arc<Settings>,
-    /// The most recent Schema Registry schema seen on a record, cached with the column types that
-    /// it declares.
-    schema: Option<(Arc<Schema>, Arc<TypeHint>)>,
+    hints: SchemaHints,
     tables: BTreeMap<TopicName, BufferedTable>,
     /// For each partition, the offset up to which its records are committed to an Iceberg table. An
     /// entry is removed when [`Sink::settle`] returns it, so that the consumer group commits it.
@@ -141,7 +139,14 @@ fn open(ctx: SinkContext) -> SinkFuture {
 impl TableSink {
     fn new(client: Client, settings: Arc<Settings>) -> Self {
         let (tables, durable) = (BTreeMap::new(), BTreeMap::new());
-        Self { client, settings, schema: None, tables, durable, has_open_batch: false }
+        Self {
+            client,
+            settings,
+            hints: SchemaHints::default(),
+            tables,
+            durable,
+            has_open_batch: false,
+        }
     }
 
     /// Returns the ID and the partition count of a topic.
@@ -199,12 +204,6 @@ impl TableSink {
         self.assign(partition, topic_id, partition_count, "").await
     }
 
-    fn hint(&mut self, schema: &Arc<Schema>) -> Arc<TypeHint> {
-        self.schema.take_if(|(known, _)| !Arc::ptr_eq(known, schema));
-        let parse = || (Arc::clone(schema), Arc::new(TypeHint::of_schema(schema)));
-        Arc::clone(&self.schema.get_or_insert_with(parse).1)
-    }
-
     fn is_full(&self) -> bool {
         let buffers = self.tables.values().flat_map(|table| table.partitions.values());
         buffers.map(|buffer| buffer.bytes).sum::<usize>() >= BUFFER_BYTES_MAX
@@ -212,7 +211,7 @@ impl TableSink {
 
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
         self.detect_recreated_topic(batch).await?;
-        let hints: Vec<_> = batch.schemas.iter().map(|it| Some(self.hint(it.as_ref()?))).collect();
+        let hints = self.hints.of(batch);
         let is_full = self.is_full();
         let unassigned = || format!("partition {} is not assigned to this sink", batch.partition);
         let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;

@@ -14,13 +14,13 @@ use futures_util::future::BoxFuture;
 use keld_env::Monotonic;
 use keld_object_store::ObjectStore;
 use keld_pipes::{Kind, Setting, SettingType};
-use keld_schemas::Schema;
-use keld_tables::{Record, TypeHint};
+use keld_tables::Record;
 use keld_types::{Offset, TopicPartition};
 
 use self::commit_log::CommitLog;
 use self::file_format::FileLayout;
 use super::iceberg::storage::{self, Storage};
+use super::schema_hints::SchemaHints;
 use crate::connector_traits::{
     Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome,
 };
@@ -92,8 +92,7 @@ struct ObjectSink {
     ctx: SinkContext,
     store: Arc<dyn ObjectStore>,
     layout: Arc<FileLayout>,
-    /// The most recent registered schema, with the column types that it declares.
-    schema: Option<(Arc<Schema>, Arc<TypeHint>)>,
+    hints: SchemaHints,
     buffers: BTreeMap<TopicPartition, PartitionBuffer>,
     /// The offsets that are committed to the store, until [`Sink::settle`] returns them.
     durable: BTreeMap<TopicPartition, Offset>,
@@ -126,7 +125,7 @@ fn open(ctx: SinkContext) -> SinkFuture {
             ctx,
             store,
             layout,
-            schema: None,
+            hints: SchemaHints::default(),
             buffers: BTreeMap::new(),
             durable: BTreeMap::new(),
             has_open_batch: false,
@@ -150,12 +149,6 @@ impl ObjectSink {
         Ok(())
     }
 
-    fn hint(&mut self, schema: &Arc<Schema>) -> Arc<TypeHint> {
-        self.schema.take_if(|(known, _)| !Arc::ptr_eq(known, schema));
-        let parse = || (Arc::clone(schema), Arc::new(TypeHint::of_schema(schema)));
-        Arc::clone(&self.schema.get_or_insert_with(parse).1)
-    }
-
     async fn buffer(&mut self, batch: &Batch) -> Result<WriteOutcome, String> {
         let partition = &batch.partition;
         let first = batch.items.first().map_or(batch.next.get(), |item| item.offset);
@@ -165,7 +158,7 @@ impl ObjectSink {
             self.assign(partition).await?;
         }
 
-        let hints: Vec<_> = batch.schemas.iter().map(|it| Some(self.hint(it.as_ref()?))).collect();
+        let hints = self.hints.of(batch);
         let buffer = self.buffers.entry(partition.clone()).or_default();
         let mut refused = Vec::new();
         for (index, (item, hint)) in batch.items.iter().zip(hints).enumerate() {
