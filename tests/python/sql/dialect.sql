@@ -85,3 +85,6 @@ select qty from o intersect all select qty from o where id < 3
 select * from (select id from o order by id desc) x limit 3
 with x as (select id from o order by id desc) select * from x
 select id from o order by id offset 2 fetch first 2 rows only
+select id, (select count(*) from o u where u.price < o.price) from o
+select id, (select sum(u.qty) from o u where u.name = o.name and u.id between o.id - 5 and o.id) from o
+select id from o where qty > (select avg(u.qty) from o u where u.id < o.id and u.ok)

@@ -148,8 +148,8 @@ impl From<DataFusionError> for SqlError {
                 .error(&message[message.find("No function matches").unwrap_or(0)..]),
             DataFusionError::NotImplemented(text) if text.starts_with(UNPLANNED_SUBQUERY) => {
                 ErrorKind::Unsupported.error("this kind of subquery is not supported").with_hint(
-                    "use IN and EXISTS only in WHERE, correlate only with = and without LIMIT, or \
-                     write a join",
+                    "use IN and EXISTS only in WHERE, correlate only by comparing columns and \
+                     without LIMIT, or write a join",
                 )
             }
             DataFusionError::NotImplemented(_) => ErrorKind::Unsupported.error(message),

@@ -1,6 +1,6 @@
 //! Gives PostgreSQL's result where DataFusion would give another one without an error.
 //!
-//! `syntax` runs before planning, `lateral` after it, and the other modules in an analyzer rule,
+//! `syntax` runs before planning, `lateral` and `correlation` after it, and the other modules in an analyzer rule,
 //! which sees the values of parameters. That rule must not change the type of an expression.
 
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use datafusion::optimizer::analyzer::type_coercion::TypeCoercion;
 pub(crate) mod array_literals;
 pub(crate) mod calls;
 mod conditions;
+pub(crate) mod correlation;
 mod integers;
 mod intervals;
 mod json;

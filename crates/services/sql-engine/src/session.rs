@@ -164,6 +164,7 @@ impl Session {
         expansion::check_plan(&plan)?;
         if query.semantics == Semantics::V4 && !query.is_catalog {
             plan = semantics::compare_json_columns(plan)?;
+            plan = semantics::correlation::join_outer_values(plan)?;
         }
         numerals::warn(context, &plan, &tables)?;
         let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
