@@ -1,10 +1,13 @@
 """Views with row_number(), ordered aggregates and joins of topics, against the same queries run once."""
 
+import json
+import subprocess
 import unittest
 
 from support import (
     Server,
     assert_same_rows,
+    command,
     create,
     error,
     flush,
@@ -17,7 +20,9 @@ from support import (
 
 
 def setUpModule():
-    unittest.addModuleCleanup(Server("--failover-timeout", "6").close)
+    global server
+    server = Server("--failover-timeout", "6")
+    unittest.addModuleCleanup(server.close)
 
 
 class ViewOperators(unittest.TestCase):
@@ -55,6 +60,32 @@ class ViewOperators(unittest.TestCase):
                 "busiest": top("shop, n", "order by n desc, shop", totals, "r < 3"),
             },
         )
+
+    def test_a_subscriber_gets_the_rows_and_then_their_changes(self):
+        def write(key, value):
+            send("levels", value, key)
+            flush()
+
+        create("levels")
+        write("a", {"n": 1})
+        output("create materialized view level as select n from latest(levels); wait for level")
+        write("a", {"n": 2})
+        output("wait for level")
+
+        connection = self.enterContext(server.connect(options="-c statement_timeout=120000"))
+        changes = connection.cursor().stream("subscribe level")
+        self.addCleanup(changes.close)
+        self.assertEqual(next(changes), (1, 2))
+        write("a", {"n": 3})
+        self.assertEqual([next(changes), next(changes)], [(-1, 2), (1, 3)])
+        write("a", None)
+        self.assertEqual(next(changes), (-1, 3))
+
+        arguments = command("subscribe to levels", "--json", "--timeout", "120")
+        process = self.enterContext(subprocess.Popen(arguments, stdout=subprocess.PIPE))
+        self.addCleanup(process.kill)
+        lines = [json.loads(process.stdout.readline()) for _ in range(4)]
+        self.assertEqual(lines, [{"_diff": 1, "n": n} for n in [1, 2, 3, None]])
 
     def test_a_stream_keeps_the_first_row_of_each_group(self):
         create("retried", [{"id": number % 3, "attempt": number // 3} for number in range(9)])

@@ -24,6 +24,7 @@ mod session;
 mod settings;
 mod size_limit;
 pub mod statement;
+mod subscription;
 pub mod table;
 pub mod truncation;
 pub mod types;

@@ -6,6 +6,7 @@ use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{MemorySchemaProvider, SchemaProvider as _};
 use datafusion::execution::context::SQLOptions;
+use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
@@ -25,7 +26,8 @@ use crate::table::Tables;
 use crate::types::UTC;
 use crate::{
     ErrorKind, Progress, Result, Semantics, Settings, StatementContext, catalog, expansion,
-    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, windows,
+    numerals, plain_views, postgres_catalog, result_columns, semantics, size_limit, subscription,
+    windows,
 };
 
 /// The memory pool and the temporary files that the sessions of a process share.
@@ -61,6 +63,7 @@ pub struct Planned {
 pub struct Rows {
     batches: SendableRecordBatchStream,
     context: Arc<StatementContext>,
+    is_endless: bool,
 }
 
 impl Engine {
@@ -196,6 +199,18 @@ impl Session {
         )
     }
 
+    /// Runs `SUBSCRIBE`.
+    pub async fn subscribe(
+        &mut self,
+        context: &Arc<StatementContext>,
+        name: &Name,
+    ) -> Result<Rows> {
+        let table = catalog::resolve(context, name, false).await?;
+        let memory = MemoryConsumer::new("SUBSCRIBE").register(&self.engine.runtime.memory_pool);
+        let batches = subscription::start(context, table, memory).await?;
+        Ok(Rows { batches, context: Arc::clone(context), is_endless: true })
+    }
+
     /// Runs `CREATE TABLE`.
     pub async fn create_table(context: &StatementContext, create: &CreateTable) -> Result<()> {
         catalog::declare(context, create).await
@@ -243,6 +258,7 @@ impl Planned {
         Ok(Rows {
             batches: execute_stream(physical, self.state.task_ctx())?,
             context: Arc::clone(context),
+            is_endless: false,
         })
     }
 }
@@ -251,7 +267,7 @@ impl Rows {
     /// A result that is already complete.
     pub fn of_batch(context: &Arc<StatementContext>, batch: RecordBatch) -> Self {
         let batches = RecordBatchStreamAdapter::new(batch.schema(), stream::iter([Ok(batch)]));
-        Self { batches: Box::pin(batches), context: Arc::clone(context) }
+        Self { batches: Box::pin(batches), context: Arc::clone(context), is_endless: false }
     }
 
     /// A result with only text columns.
@@ -273,6 +289,11 @@ impl Rows {
         self.batches.schema()
     }
 
+    /// Whether the result never completes, so that each batch must be delivered at once.
+    pub fn is_endless(&self) -> bool {
+        self.is_endless
+    }
+
     /// The statement's counters and warnings.
     pub fn progress(&self) -> &Arc<Progress> {
         self.context.progress()
@@ -280,7 +301,7 @@ impl Rows {
 
     /// Returns the next rows, or `None` once the result is complete. It is cancel safe.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        let Self { batches, context } = self;
+        let Self { batches, context, .. } = self;
         context.within_timeout(async { Ok(batches.try_next().await?) }).await
     }
 }

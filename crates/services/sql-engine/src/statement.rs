@@ -80,6 +80,8 @@ pub enum Statement {
     },
     /// `WAIT FOR` a view.
     WaitFor(Name),
+    /// `SUBSCRIBE` to a topic, a stream or a materialized view.
+    Subscribe(Name),
 }
 
 /// A statement that starts or ends a transaction block.
@@ -225,6 +227,10 @@ fn parse_statement(source: &Source<'_>) -> Result<Statement> {
         "create" => declare::parse_create(&mut parser, source)?,
         "drop" => declare::parse_drop(&mut parser, source)?,
         "wait" if eat_word(&mut parser, "for") => Statement::WaitFor(parse_name(&mut parser)?),
+        "subscribe" => {
+            eat_word(&mut parser, "to");
+            Statement::Subscribe(parse_name(&mut parser)?)
+        }
         "describe" | "desc" => {
             let is_latest = parser.peek_nth_token_ref(1).token == Token::LParen
                 && eat_word(&mut parser, "latest")
@@ -323,8 +329,8 @@ fn parse_name(parser: &mut Parser<'_>) -> Result<Name> {
 fn unsupported(source: &Source<'_>) -> SqlError {
     let start: String = source.text.chars().take(60).collect();
     ErrorKind::Unsupported.error(format!("this statement is not supported: {start}")).with_hint(
-        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, or CREATE and DROP of a TABLE, VIEW, STREAM \
-         or MATERIALIZED VIEW",
+        "use SELECT, EXPLAIN, DESCRIBE, SHOW, SET, WAIT FOR, SUBSCRIBE, or CREATE and DROP of a TABLE, \
+         VIEW, STREAM or MATERIALIZED VIEW",
     )
 }
 

@@ -73,6 +73,11 @@ async fn start(executor: &mut Executor) -> Result<Rows> {
     for (index, statement) in statements.iter().enumerate() {
         let context = executor.session.begin();
         match executor.execute(&context, statement).await? {
+            Response::Rows(rows) if rows.is_endless() => {
+                return Err(ErrorKind::Unsupported
+                    .error("the console shows only complete results")
+                    .with_hint("run SUBSCRIBE with `keld sql`"));
+            }
             Response::Rows(rows) if index + 1 == statements.len() => return Ok(rows),
             Response::Rows(_) => break,
             Response::Done(_) => {}

@@ -24,7 +24,12 @@ pub(crate) fn returns_rows(statement: &Statement) -> bool {
     use Statement as S;
     matches!(
         statement,
-        S::Query(_) | S::ShowTables | S::ShowViews | S::Describe { .. } | S::Show(_)
+        S::Query(_)
+            | S::ShowTables
+            | S::ShowViews
+            | S::Describe { .. }
+            | S::Show(_)
+            | S::Subscribe(_)
     )
 }
 
@@ -124,6 +129,7 @@ impl Executor {
                 keld_sql_views::drop(context, kind, name, *if_exists).await?;
                 done(&format!("drop {kind}"))
             }
+            Statement::Subscribe(name) => Response::Rows(session.subscribe(context, name).await?),
             Statement::WaitFor(name) => {
                 keld_sql_views::wait_for(context, name).await.map(|()| done("wait"))?
             }

@@ -81,6 +81,15 @@ impl ResultEncoder {
         Ok(out)
     }
 
+    /// Returns the rows that a table holds back to align its columns.
+    pub(crate) fn flush(&mut self) -> Vec<u8> {
+        let mut out = Vec::new();
+        if !self.page.0.is_empty() {
+            self.print_page(&mut out);
+        }
+        out
+    }
+
     /// Returns the remaining bytes.
     pub(crate) fn finish(mut self) -> Result<Vec<u8>> {
         let mut out = Vec::new();

@@ -82,6 +82,13 @@ impl ScriptRunner<'_> {
                 "Parquet and --output-file need exactly one query, not {results}"
             )));
         }
+        if (is_parquet || self.arguments.output_file.is_some())
+            && statements.iter().any(|it| matches!(it, Statement::Subscribe(_)))
+        {
+            return Err(Failure::usage(
+                "SUBSCRIBE never completes, as Parquet and --output-file need: redirect -o json",
+            ));
+        }
         if is_parquet && self.arguments.output_file.is_none() && std::io::stdout().is_terminal() {
             return Err(Failure::usage(
                 "Parquet is binary: add --output-file, or redirect the output",
@@ -136,6 +143,10 @@ impl ScriptRunner<'_> {
             ResultEncoder::new(&rows.schema(), self.arguments.format()).map_err(failure)?;
         while let Some(batch) = watched(rows.next(), context, &mut watch, self.terminal).await? {
             self.write(file, &encoder.push(&batch).map_err(failure)?)?;
+            if rows.is_endless() {
+                self.write(file, &encoder.flush())?;
+                self.terminal.flush();
+            }
             if self.terminal.is_closed {
                 return Ok(());
             }

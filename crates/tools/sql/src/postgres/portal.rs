@@ -149,6 +149,9 @@ impl Portal {
                 socket.send(Backend::DataRow(row?)).await?;
             }
             sent += count;
+            if rows.is_endless() {
+                socket.flush().await?;
+            }
         }
         // A client with a row limit may never fetch the rest.
         socket.warn(rows.progress().notices()).await?;

@@ -1,0 +1,198 @@
+//! `SUBSCRIBE`: the rows of a table, and then their changes.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use datafusion::error::DataFusionError;
+use datafusion::execution::SendableRecordBatchStream;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures_util::stream;
+use keld_client::{TopicId, TopicPartition};
+use keld_record::Record;
+use keld_transport::timer;
+
+use crate::decode::RecordDecoder;
+use crate::scan::RangeReader;
+use crate::table::{RowSource, TableSpec};
+use crate::{ErrorKind, OffsetRange, Result, StatementContext};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The memory of a map entry and its allocations, besides the record's data.
+const ENTRY_BYTES: usize = 256;
+
+/// The most rows in one batch of a materialized view's changes.
+const BATCH_ROWS: usize = 4096;
+
+/// A record that adds its row (1) or takes it back (-1).
+type Change = (i64, TopicPartition, Record);
+
+struct Subscription {
+    context: Arc<StatementContext>,
+    table: Arc<TableSpec>,
+    topic_id: TopicId,
+    schema: SchemaRef,
+    next_offsets: BTreeMap<TopicPartition, i64>,
+    /// The partitions that the current poll has yet to read.
+    readers: Vec<(TopicPartition, RangeReader)>,
+    /// The last record of each key of a materialized view: that the current poll has read, and that
+    /// the subscriber has seen.
+    updates: BTreeMap<Bytes, (TopicPartition, Record)>,
+    current: HashMap<Bytes, Record>,
+    memory: MemoryReservation,
+}
+
+/// Returns batches without end. Their first column is `_diff`, and the others are those of `*`.
+pub(crate) async fn start(
+    context: &Arc<StatementContext>,
+    table: TableSpec,
+    memory: MemoryReservation,
+) -> Result<SendableRecordBatchStream> {
+    if table.topic.is_empty() {
+        return Err(ErrorKind::Unsupported
+            .error(format!("{} is a plain view, which has no changes to subscribe to", table.name))
+            .with_hint("make it a stream or a materialized view"));
+    }
+
+    let columns = if table.hides_metadata() { table.columns.len() } else { usize::MAX };
+    let mut fields: Vec<FieldRef> = vec![Arc::new(Field::new("_diff", DataType::Int64, false))];
+    fields.extend(table.schema().fields().iter().take(columns).cloned());
+    let schema = Arc::new(Schema::new(fields));
+
+    let subscription = Subscription {
+        context: Arc::clone(context),
+        topic_id: context.snapshot(&table.topic).await?.id,
+        table: Arc::new(table),
+        schema: Arc::clone(&schema),
+        next_offsets: BTreeMap::new(),
+        readers: Vec::new(),
+        updates: BTreeMap::new(),
+        current: HashMap::new(),
+        memory,
+    };
+    let batches = stream::try_unfold(subscription, |mut subscription| async move {
+        let batch = subscription.next().await?;
+        Ok::<_, DataFusionError>(Some((batch, subscription)))
+    });
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, batches)))
+}
+
+fn size(record: &Record) -> usize {
+    ENTRY_BYTES + [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum::<usize>()
+}
+
+impl Subscription {
+    async fn next(&mut self) -> Result<RecordBatch> {
+        loop {
+            let changes = self.changes().await?;
+            let batch = self.decode(changes).await?;
+            if batch.num_rows() > 0 {
+                return Ok(batch);
+            }
+        }
+    }
+
+    /// Does the next step of a poll, which may find no change.
+    async fn changes(&mut self) -> Result<Vec<Change>> {
+        let Some((partition, mut reader)) = self.readers.pop() else {
+            if self.updates.is_empty() {
+                self.poll().await?;
+                return Ok(Vec::new());
+            }
+            return Ok(self.apply_updates());
+        };
+
+        let Some(records) = reader.next().await? else { return Ok(Vec::new()) };
+        self.readers.push((partition.clone(), reader));
+        if self.table.rows != RowSource::View {
+            return Ok(records.into_iter().map(|it| (1, partition.clone(), it)).collect());
+        }
+
+        for record in records {
+            // Copies, because the slices would keep their whole batch in memory.
+            let key = Bytes::copy_from_slice(record.key.as_deref().unwrap_or_default());
+            let value = record.value.as_deref().map(Bytes::copy_from_slice);
+            let record = Record { key: Some(key.clone()), value, headers: Vec::new(), ..record };
+            self.memory.try_grow(size(&record))?;
+            if let Some((_, replaced)) = self.updates.insert(key, (partition.clone(), record)) {
+                self.memory.shrink(size(&replaced));
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    fn apply_updates(&mut self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        while changes.len() < BATCH_ROWS
+            && let Some((key, (partition, record))) = self.updates.pop_first()
+        {
+            let before = match record.value {
+                Some(_) => self.current.insert(key, record.clone()),
+                None => {
+                    self.memory.shrink(size(&record));
+                    self.current.remove(&key)
+                }
+            };
+            self.memory.shrink(before.as_ref().map_or(0, size));
+
+            // The decoder drops a tombstone.
+            if before.as_ref().is_none_or(|before| before.value != record.value) {
+                changes.extend(before.map(|before| (-1, partition.clone(), before)));
+                changes.push((1, partition, record));
+            }
+        }
+        changes
+    }
+
+    /// Waits until the topic has new records, and creates their readers.
+    async fn poll(&mut self) -> Result<()> {
+        loop {
+            let snapshot = self.context.offsets_now(&self.table.topic).await?;
+            if snapshot.id != self.topic_id {
+                let message = format!("topic {} was recreated", self.table.topic);
+                return Err(ErrorKind::Cluster.error(message).with_hint("subscribe again"));
+            }
+
+            for range in snapshot.ranges.into_iter().rev() {
+                let next = self.next_offsets.entry(range.partition.clone()).or_insert(range.start);
+                if *next < range.end {
+                    let start = std::mem::replace(next, range.end);
+                    let partition = range.partition.clone();
+                    let reader =
+                        RangeReader::new(self.context.client(), OffsetRange { start, ..range });
+                    self.readers.push((partition, reader));
+                }
+            }
+            if !self.readers.is_empty() {
+                return Ok(());
+            }
+            timer::sleep(&*self.context.client().env().clock, POLL_INTERVAL).await;
+        }
+    }
+
+    async fn decode(&mut self, changes: Vec<Change>) -> Result<RecordBatch> {
+        let schemas = Arc::clone(self.context.schemas());
+        let missing = schemas.missing_for(&self.table, changes.iter().map(|change| &change.2));
+        schemas.load(missing).await?;
+
+        let projection: Vec<usize> = (0..self.schema.fields().len() - 1).collect();
+        let mut decoder = RecordDecoder::new(&self.table, &projection, &schemas)?;
+        let mut diffs: Vec<i64> = Vec::new();
+        for (diff, partition, record) in &changes {
+            match decoder.push(partition.partition.get(), record) {
+                Ok(true) => diffs.push(*diff),
+                Ok(false) => {}
+                Err(reason) => self.context.bad_record(partition, record.offset.get(), &reason)?,
+            }
+        }
+
+        let mut columns: Vec<ArrayRef> = vec![Arc::new(Int64Array::from(diffs))];
+        columns.extend_from_slice(decoder.finish()?.columns());
+        Ok(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
+    }
+}
