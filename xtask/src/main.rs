@@ -4,6 +4,7 @@ mod bench;
 mod cargo;
 mod check;
 mod codegen;
+mod cross;
 mod docs;
 mod endurance;
 mod features;
@@ -34,6 +35,7 @@ fn main() -> anyhow::Result<()> {
         "check" => check::run(&rest),
         "import-schemas" => import_schemas::run(&rest),
         "codegen" => codegen::run(&rest),
+        "cross" => cross::run(&rest),
         "docs" => docs::run(&rest),
         "endurance" => endurance::run(&rest),
         "fuzz" => fuzz::run(&rest),
@@ -46,7 +48,7 @@ fn main() -> anyhow::Result<()> {
         "test" => test::run(&rest),
         "tidy" => tidy::run(),
         _ => bail!(
-            "unknown command `{verb}`: one of bench, check, codegen, docs, endurance, fuzz, guard, import-schemas, layers, lint, package, imports, scenarios, test, tidy"
+            "unknown command `{verb}`: one of bench, check, codegen, cross, docs, endurance, fuzz, guard, import-schemas, layers, lint, package, imports, scenarios, test, tidy"
         ),
     }
 }
