@@ -21,6 +21,8 @@ enum Language {
     Java,
     JavaScript,
     Python,
+    /// A crate outside the workspace, which `cargo clippy` does not see.
+    Rust,
     Shell,
 }
 
@@ -62,6 +64,7 @@ fn language(path: &Path) -> Option<Language> {
         Some("java") => Some(Language::Java),
         Some("js" | "mjs" | "cjs" | "ts") => Some(Language::JavaScript),
         Some("py") => Some(Language::Python),
+        Some("rs") if path.ends_with("packaging/fixtures/rust/src/lib.rs") => Some(Language::Rust),
         Some("sh") => Some(Language::Shell),
         Some(_) => None,
         None => {
@@ -89,7 +92,7 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
         Language::Java => {
             let mut javac = Command::new("javac");
             javac.args(["-Xlint:all,-path", "-Werror", "-proc:none", "-d", "target/lint", "-cp"]);
-            javac.arg(setup::kafka_jars()?.join("*"));
+            javac.arg(setup::fixture_class_path()?);
             javac
         }
         Language::JavaScript => {
@@ -101,6 +104,12 @@ fn lint(root: &Path, language: Language, files: &[&str]) -> Result<Vec<String>> 
             let mut ruff = Command::new(setup::python_linters()?);
             ruff.args(["-m", "ruff", "check", "--no-cache"]);
             ruff
+        }
+        Language::Rust => {
+            let mut clippy = Command::new("clippy-driver");
+            clippy.args(["--edition=2021", "--crate-type=lib", "--emit=metadata", "-Dwarnings"]);
+            clippy.args(["-Dmissing-docs", "--out-dir=target/lint"]);
+            clippy
         }
         Language::Shell => Command::new(setup::shellcheck()?),
     };
@@ -115,7 +124,10 @@ fn check_types(root: &Path, language: Language, files: &[&str]) -> Result<Vec<St
             Ok(Vec::from_iter(failure(mypy.args(files).current_dir(root))?))
         }
         Language::JavaScript => {
-            let mut tsc = Command::new(setup::javascript_linters()?.join("tsc"));
+            let linters = setup::javascript_linters()?;
+            let mut tsc = Command::new(linters.join("tsc"));
+            tsc.args(["--skipLibCheck", "--types", "node", "--typeRoots"])
+                .arg(linters.join("../@types"));
             tsc.args(["--noEmit", "--allowJs", "--checkJs", "--strict", "--pretty", "false"]);
             tsc.args(["--target", "es2022", "--module", "es2022", "--moduleResolution", "bundler"]);
             let output = failure(tsc.args(files).current_dir(root))?.unwrap_or_default();
@@ -128,7 +140,7 @@ fn check_types(root: &Path, language: Language, files: &[&str]) -> Result<Vec<St
             Ok(errors.map(str::to_owned).collect())
         }
         // Their linters have compiled them, or there are no types.
-        Language::Go | Language::Java | Language::Shell => Ok(Vec::new()),
+        Language::Go | Language::Java | Language::Rust | Language::Shell => Ok(Vec::new()),
     }
 }
 

@@ -1,10 +1,11 @@
-//! `cargo xtask package [deb] [rpm] [image] [chart]`: builds the release executables and the given
-//! packages, or all of them. `--binary FILE` packages an existing `keld` and the `keld-sql` beside
-//! it, with fast compression.
+//! `cargo xtask package [deb] [rpm] [image] [test-image] [chart] [fixtures]`: builds the release
+//! executables and the given packages, or all of them. `--binary FILE` packages an existing `keld`
+//! and the `keld-sql` beside it, with fast compression.
 //!
 //! `cargo xtask package test` tests them in disposable copies of this machine's root file system.
 //! Packages are installed, started with their unit's command, upgraded and removed. The image is
 //! unpacked and run against a stock client. This needs root and Debian.
+//! The fixtures run the manual's examples. `package test KIND...` tests only those kinds.
 //!
 //! The package contents are in `packaging/`. Each format's own tool (`dpkg-deb`, `rpmbuild`, `tar`)
 //! builds it, because compiling an rpm library would cost every clean build more than packaging
@@ -12,6 +13,7 @@
 
 mod chart;
 mod deb;
+mod fixtures;
 mod image;
 mod install_test;
 mod rpm;
@@ -51,8 +53,14 @@ impl Content<'_> {
 
 type Pack = fn(&Content<'_>) -> anyhow::Result<PathBuf>;
 
-const KINDS: [(&str, Pack); 4] =
-    [("deb", deb::pack), ("rpm", rpm::pack), ("image", image::pack), ("chart", chart::pack)];
+const KINDS: [(&str, Pack); 6] = [
+    ("deb", deb::pack),
+    ("rpm", rpm::pack),
+    ("image", image::pack),
+    ("test-image", image::pack_for_testcontainers),
+    ("chart", chart::pack),
+    ("fixtures", fixtures::pack),
+];
 
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let at = arguments.iter().position(|word| word == "--binary");
@@ -63,11 +71,15 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
             _ => bail!("--binary FILE must be the last argument"),
         },
     };
-    let is_test = words == ["test"];
-    let is_kind = |word: &String| KINDS.iter().any(|(kind, _)| kind == word);
-    if let Some(word) = words.iter().find(|word| !is_test && !is_kind(word)) {
-        bail!("unknown kind of package `{word}`: deb, rpm, image or chart; or `test` alone");
+    let is_test = words.first().is_some_and(|word| word == "test");
+    let words = &words[usize::from(is_test)..];
+    if let Some(word) =
+        words.iter().find(|word| !KINDS.iter().any(|(kind, _)| *kind == word.as_str()))
+    {
+        bail!("unknown kind of package `{word}`: {}", KINDS.map(|(kind, _)| kind).join(", "));
     }
+    let is_wanted = |kind: &str| words.is_empty() || words.iter().any(|word| word == kind);
+    let needs_sql = is_test || words != ["fixtures"];
     if is_test && let Some(reason) = missing_for_test() {
         print_line(&format!("{SKIP_PREFIX}{reason}"));
         return Ok(());
@@ -76,22 +88,24 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let binary = match binary {
         Some(binary) => binary,
         None => {
-            cargo(&["build", "--profile", "dist", "--package", SQL_EXECUTABLE])?;
+            if needs_sql {
+                cargo(&["build", "--profile", "dist", "--package", SQL_EXECUTABLE])?;
+            }
             PathBuf::from(build()?)
         }
     };
     let content = Content { binary: &binary, version: VERSION, is_quick };
     let sql_binary = content.sql_binary();
     ensure!(
-        sql_binary.is_file(),
+        !needs_sql || sql_binary.is_file(),
         "{} is missing: build it with `cargo build -p keld-sql`",
         sql_binary.display()
     );
     if is_test {
-        return install_test::run(&content);
+        return install_test::run(&content, &is_wanted);
     }
     for (kind, pack) in KINDS {
-        if words.is_empty() || words.iter().any(|word| word == kind) {
+        if is_wanted(kind) {
             let package = pack(&content)?;
             print_line(&format!("wrote {}", package.display()));
         }

@@ -2,7 +2,7 @@
 //!
 //! The image contains only `keld` with its symlinks, `keld-sql`, their shared libraries, a shell
 //! for Compose health checks, and data directories. The archive is a reproducible OCI layout that
-//! `docker load` also accepts.
+//! `docker load` also accepts. The test image adds what Testcontainers' Kafka modules run.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,24 +25,98 @@ const SCRIPT_DIRECTORIES: [&str; 2] = ["opt/kafka/bin", "opt/bitnami/kafka/bin"]
 /// The data directories of the Apache and Bitnami images, owned by `USER`.
 const DATA: [&str; 3] = ["var/lib/kafka/data", "bitnami/kafka", "bitnami/kafka/data"];
 
+/// The tools that the start scripts of Testcontainers use.
+const TEST_TOOLS: [&str; 7] = ["bash", "cat", "cut", "grep", "hostname", "sed", "sleep"];
+
+/// Where the test image has each script of `packaging/testcontainers`.
+const TEST_SCRIPTS: [(&str, &str); 7] = [
+    ("etc/confluent/docker/bash-config", "no-op"),
+    ("etc/confluent/docker/configure", "configure"),
+    ("etc/confluent/docker/ensure", "no-op"),
+    ("etc/confluent/docker/launch", "launch"),
+    ("etc/confluent/docker/run", "run"),
+    ("etc/kafka/docker/run", "run"),
+    ("usr/bin/zookeeper-server-start", "no-op"),
+];
+
+/// The directories that Testcontainers' scripts write to, owned by `USER`.
+const TEST_WRITABLE: [&str; 3] = ["etc/confluent", "etc/kafka", "home/keld"];
+
+/// Testcontainers reads the tag as a version of Confluent Platform, and uses KRaft from this one.
+const TEST_TAG: &str = "8.0.0";
+
+/// An OCI layout with its layers, each with the digest of its uncompressed form.
+pub(super) struct Image<'a> {
+    content: Content<'a>,
+    layout: Tree,
+    layers: Vec<(Blob, String)>,
+    name: &'static str,
+    tag: &'a str,
+    working_directory: &'static str,
+}
+
 pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
-    let version = content.version;
-    let system = Tree::new("image-system")?;
-    fill(&system, content)?;
-    let program = Tree::new("image-program")?;
-    program.programs(content)?;
-    for folder in SCRIPT_DIRECTORIES {
-        for script in scripts(content.binary)? {
-            program.link(&format!("{folder}/{script}.sh"), "/usr/bin/keld")?;
+    write(&Image::new(content)?)
+}
+
+pub(super) fn pack_for_testcontainers(content: &Content<'_>) -> anyhow::Result<PathBuf> {
+    write(&Image::new(content)?.for_testcontainers()?)
+}
+
+impl<'a> Image<'a> {
+    pub(super) fn new(content: &Content<'a>) -> anyhow::Result<Self> {
+        let system = Tree::new("image-system")?;
+        fill(&system, content)?;
+        let program = Tree::new("image-program")?;
+        program.programs(content)?;
+        for folder in SCRIPT_DIRECTORIES {
+            for script in scripts(content.binary)? {
+                program.link(&format!("{folder}/{script}.sh"), "/usr/bin/keld")?;
+            }
         }
+        let layout = Tree::new("image")?;
+        let layers = vec![
+            layer(&layout, &system, &["--owner=0", "--group=0", "."], content)?,
+            layer(&layout, &system, &data(), content)?,
+            layer(&layout, &program, &["--owner=0", "--group=0", "."], content)?,
+        ];
+        let tag = content.version;
+        Ok(Self { content: *content, layout, layers, name: "keld", tag, working_directory: "/" })
     }
-    let layout = Tree::new("image")?;
-    let layers = [
-        layer(&layout, &system, &["--owner=0", "--group=0", "."], content)?,
-        layer(&layout, &system, &data(), content)?,
-        layer(&layout, &program, &["--owner=0", "--group=0", "."], content)?,
-    ];
-    let config = blob(&layout, &serde_json::to_vec(&config(&layers, version))?)?;
+
+    pub(super) fn for_testcontainers(mut self) -> anyhow::Result<Self> {
+        let tree = Tree::new("image-testcontainers")?;
+        for tool in TEST_TOOLS {
+            let program = Path::new("/bin").join(tool);
+            let bytes = fs::read(&program).with_context(|| format!("read /bin/{tool}"))?;
+            tree.file(&format!("bin/{tool}"), &bytes, 0o755)?;
+            copy_libraries(&tree, linked(&program)?)?;
+        }
+        for (to, script) in TEST_SCRIPTS {
+            tree.file(to, &fs::read(format!("packaging/testcontainers/{script}"))?, 0o755)?;
+        }
+        tree.folder("etc/kafka/secrets", 0o755)?;
+        tree.folder("home/keld", 0o755)?;
+
+        let mut writable = vec!["--owner=1000", "--group=1000"];
+        writable.extend(TEST_WRITABLE);
+        for arguments in [vec!["--owner=0", "--group=0", "."], writable] {
+            self.layers.push(layer(&self.layout, &tree, &arguments, &self.content)?);
+        }
+        Ok(Self {
+            name: "keld-testcontainers",
+            tag: TEST_TAG,
+            working_directory: "/home/keld",
+            ..self
+        })
+    }
+}
+
+/// Writes the archive of `image`, and returns its path.
+pub(super) fn write(image: &Image<'_>) -> anyhow::Result<PathBuf> {
+    let Image { layout, layers, name, tag, .. } = image;
+    let version = image.content.version;
+    let config = blob(layout, &serde_json::to_vec(&config(image))?)?;
     let layers: Vec<&Blob> = layers.iter().map(|(layer, _)| layer).collect();
     let manifest = json!({
         "schemaVersion": 2,
@@ -53,9 +127,9 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
             .map(|layer| layer.named("application/vnd.oci.image.layer.v1.tar+gzip"))
             .collect::<Vec<_>>(),
     });
-    let manifest = blob(&layout, &serde_json::to_vec(&manifest)?)?;
+    let manifest = blob(layout, &serde_json::to_vec(&manifest)?)?;
     let mut named = manifest.named("application/vnd.oci.image.manifest.v1+json");
-    named["annotations"] = json!({ "org.opencontainers.image.ref.name": version });
+    named["annotations"] = json!({ "org.opencontainers.image.ref.name": tag });
     let index = json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.index.v1+json",
@@ -63,7 +137,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     });
     let of_docker = json!([{
         "Config": config.path(),
-        "RepoTags": [format!("keld:{version}")],
+        "RepoTags": [format!("{name}:{tag}")],
         "Layers": layers.iter().map(|layer| layer.path()).collect::<Vec<_>>(),
     }]);
     let layout_version = json!({ "imageLayoutVersion": "1.0.0" });
@@ -72,7 +146,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     {
         layout.file(name, &serde_json::to_vec(&value)?, 0o644)?;
     }
-    let package = Path::new(DIRECTORY).join(format!("keld_{version}_{}.oci.tar", architecture()));
+    let package = Path::new(DIRECTORY).join(format!("{name}_{version}_{}.oci.tar", architecture()));
     tar(&package, &layout.root, &["--owner=0", "--group=0", "."])?;
     Ok(package)
 }
@@ -87,7 +161,8 @@ fn architecture() -> &'static str {
 }
 
 /// The OCI image configuration.
-fn config(layers: &[(Blob, String)], version: &str) -> Value {
+fn config(image: &Image<'_>) -> Value {
+    let layers = &image.layers;
     json!({
         "architecture": architecture(),
         "os": "linux",
@@ -95,7 +170,7 @@ fn config(layers: &[(Blob, String)], version: &str) -> Value {
             "User": USER,
             "Env": ["PATH=/usr/bin:/bin:/opt/kafka/bin", "KRB5RCACHEDIR=/tmp"],
             "Cmd": ["/usr/bin/keld", "container"],
-            "WorkingDir": "/",
+            "WorkingDir": image.working_directory,
             "ExposedPorts": { "9092/tcp": {} },
             "Volumes": { "/var/lib/kafka/data": {} },
             "StopSignal": "SIGTERM",
@@ -104,7 +179,7 @@ fn config(layers: &[(Blob, String)], version: &str) -> Value {
                 "org.opencontainers.image.description":
                     "An event streaming platform that is compatible with Apache Kafka",
                 "org.opencontainers.image.licenses": "Apache-2.0",
-                "org.opencontainers.image.version": version,
+                "org.opencontainers.image.version": image.content.version,
             },
         },
         "rootfs": {
@@ -128,11 +203,7 @@ fn fill(tree: &Tree, content: &Content<'_>) -> anyhow::Result<()> {
     ensure!(kerberos.is_file(), "the image needs {}: install libgssapi-krb5-2", kerberos.display());
     libraries.extend(linked(&kerberos)?);
     libraries.insert(kerberos);
-    for library in libraries {
-        let to = library.strip_prefix("/").with_context(|| format!("{}", library.display()))?;
-        let bytes = fs::read(&library).with_context(|| format!("read {}", library.display()))?;
-        tree.file(&to.display().to_string(), &bytes, 0o755)?;
-    }
+    copy_libraries(tree, libraries)?;
     tree.file("bin/sh", &fs::read(&shell)?, 0o755)?;
     let user = "root:x:0:0:root:/:/bin/sh\nkeld:x:1000:1000:keld:/var/lib/kafka:/bin/sh\n";
     tree.file("etc/passwd", user.as_bytes(), 0o644)?;
@@ -142,6 +213,15 @@ fn fill(tree: &Tree, content: &Content<'_>) -> anyhow::Result<()> {
     tree.folder("mnt/shared/config", 0o755)?;
     tree.folder("tmp", 0o1777)?;
     DATA.iter().try_for_each(|folder| tree.folder(folder, 0o755))
+}
+
+fn copy_libraries(tree: &Tree, libraries: impl IntoIterator<Item = PathBuf>) -> anyhow::Result<()> {
+    for library in libraries {
+        let to = library.strip_prefix("/").with_context(|| format!("{}", library.display()))?;
+        let bytes = fs::read(&library).with_context(|| format!("read {}", library.display()))?;
+        tree.file(&to.display().to_string(), &bytes, 0o755)?;
+    }
+    Ok(())
 }
 
 /// The `tar` arguments for a container image layer that holds only the data directories, owned by

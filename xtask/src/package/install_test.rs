@@ -8,20 +8,20 @@ use anyhow::Context;
 use serde_json::Value;
 
 use super::staging_dir::Tree;
-use super::{Content, DIRECTORY, Pack, chart, deb, finish, image, output, rpm};
+use super::{Content, DIRECTORY, Pack, chart, deb, finish, fixtures, image, output, rpm};
 use crate::test::print_line;
 
 /// The fictitious newer version to which the installation test upgrades the packages.
 const NEXT: &str = "999.0.0";
 
 /// Runs a script in its own mount, network and PID namespaces.
-fn in_namespaces(script: &str) -> Command {
+fn in_namespaces(shell: &str, script: &str) -> Command {
     let mut command = Command::new("unshare");
-    command.args(["--mount", "--net", "--pid", "--fork", "sh", script]);
+    command.args(["--mount", "--net", "--pid", "--fork", shell, script]);
     command
 }
 
-pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
+pub(super) fn run(content: &Content<'_>, is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<()> {
     // Symbols are a large part of a debug build, and each package would compress them again.
     let stripped = Tree::new("stripped")?.root;
     let binary = stripped.join("keld");
@@ -31,15 +31,48 @@ pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
     finish(Command::new("strip").arg(original.sql_binary()).arg("-o").arg(content.sql_binary()))?;
     let next = Content { version: NEXT, ..*content };
     for (kind, pack) in [("deb", deb::pack as Pack), ("rpm", rpm::pack)] {
+        if !is_wanted(kind) {
+            continue;
+        }
         print_line(&format!("-- {kind}"));
         let (package, next) = (pack(content)?, pack(&next)?);
-        finish(in_namespaces("packaging/test.sh").arg(kind).args([package, next]))?;
+        finish(in_namespaces("sh", "packaging/test.sh").arg(kind).args([package, next]))?;
     }
-    print_line("-- chart");
-    chart::test(content)?;
-    print_line("-- image");
+    if is_wanted("chart") {
+        print_line("-- chart");
+        chart::test(content)?;
+    }
+    if is_wanted("fixtures") {
+        print_line("-- fixtures");
+        fixtures::test(content)?;
+    }
+    if is_wanted("image") || is_wanted("test-image") {
+        // Both images have the large layers, which are compressed once.
+        let layers = image::Image::new(content)?;
+        if is_wanted("image") {
+            print_line("-- image");
+            let (mut trial, command) = image_trial("sh", "packaging/test-image.sh", &layers)?;
+            finish(trial.arg("--").args(command))?;
+        }
+        if is_wanted("test-image") {
+            print_line("-- test-image");
+            let layers = layers.for_testcontainers()?;
+            finish(&mut image_trial("bash", "packaging/testcontainers/test.sh", &layers)?.0)?;
+        }
+    }
+    // Free the space of several copies of a large test binary.
+    fs::remove_dir_all(DIRECTORY).with_context(|| format!("remove {DIRECTORY}"))
+}
+
+/// Unpacks an image. Returns the command that runs `script` with the image's root, user and
+/// variables, and the words of the image's own command.
+fn image_trial(
+    shell: &str,
+    script: &str,
+    layers: &image::Image<'_>,
+) -> anyhow::Result<(Command, Vec<String>)> {
     let client = crate::setup::kcat()?;
-    let (root, config) = unpacked(&image::pack(content)?)?;
+    let (root, config) = unpacked(&image::write(layers)?)?;
     let words = |value: &Value| -> Vec<String> {
         value
             .as_array()
@@ -50,11 +83,9 @@ pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
             .collect()
     };
     let user = config["User"].as_str().context("the image has a user")?;
-    let mut trial = in_namespaces("packaging/test-image.sh");
-    trial.arg(&root.root).arg(user).arg(client).args(words(&config["Env"])).arg("--");
-    finish(trial.args(words(&config["Cmd"])))?;
-    // Free the space of several copies of a large test binary.
-    fs::remove_dir_all(DIRECTORY).with_context(|| format!("remove {DIRECTORY}"))
+    let mut trial = in_namespaces(shell, script);
+    trial.arg(&root.root).arg(user).arg(client).args(words(&config["Env"]));
+    Ok((trial, words(&config["Cmd"])))
 }
 
 /// Unpacks an image's root file system and returns it with the image's config.

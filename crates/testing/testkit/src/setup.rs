@@ -82,6 +82,7 @@ pub fn extended_tier() -> Result<()> {
     connector_jars()?;
     flink_sql()?;
     iceberg_catalog_jars()?;
+    fixture_class_path()?;
     java_events()?;
     sql_jdbc()?;
     events_python()?;
@@ -170,6 +171,12 @@ pub fn aiven_plugin() -> Result<PathBuf> {
 /// Jars of the older Java client.
 pub fn older_kafka_jars() -> Result<PathBuf> {
     maven("kafka-3.9", "pom-3.9.xml")
+}
+
+/// The class path against which the JUnit and Spring fixtures are compiled and tested.
+pub fn fixture_class_path() -> Result<String> {
+    let jars = maven("fixtures", "pom-fixtures.xml")?;
+    Ok(format!("{}:{}", kafka_jars()?.join("*").display(), jars.join("*").display()))
 }
 
 /// Jars of Apache Avro, and of serializers that use it.

@@ -18,7 +18,6 @@ mod crash_recovery;
 mod dashboards;
 mod differential;
 mod ecosystem_applications;
-mod fixture_example;
 mod fuzz;
 mod kafka_tools;
 mod links;
