@@ -3,6 +3,7 @@
 //! Builds that binary, `bench/` and its librdkafka client, installs Kafka's jars as the tests do,
 //! runs the scenarios and writes the report. All output except the results goes under `target/`.
 
+mod fixture;
 mod sql;
 mod tools;
 
@@ -47,6 +48,7 @@ In place of a scenario:
   report         regenerate the tables and plots from the raw results
   profile        record flame graphs with perf, using a separate build
   node           measure startup time, idle memory and binary size
+  fixture        time and stress `keld dev --fixture`, beside Kafka's embedded test cluster
   sql            measure SQL against DuckDB and Flink; see `cargo xtask bench sql --help`
   tools          measure topic save, load and search; --gigabytes N sets the size [default: 5]
 
@@ -61,6 +63,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let first = arguments.first().map(String::as_str);
     if first == Some("sql") {
         return sql::run(&arguments[1..]);
+    }
+    if first == Some("fixture") {
+        return fixture::run(&arguments[1..]);
     }
     let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
     if has("--help") || has("-h") || has("help") {
