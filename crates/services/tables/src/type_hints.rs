@@ -108,8 +108,12 @@ impl TypeHint {
     /// Builds the type hints for the Debezium change events of a PostgreSQL table with these
     /// `columns`. Arrays get a hint, because an empty one does not show its type. So do
     /// `numeric(P,S)` columns; an unconstrained `numeric` can exceed every Iceberg decimal.
-    pub fn of_change_events(columns: &[Column]) -> Self {
+    /// Dates and timestamps get one if `has_times`, and are otherwise stored as their JSON values.
+    pub fn of_change_events(columns: &[Column], has_times: bool) -> Self {
         let field = |column: &Column| {
+            if let Some(name) = column.of.debezium_time_name().filter(|_| has_times) {
+                return Some((column.name.clone(), Arc::new(of_connect_name(name, false)?)));
+            }
             if let Some(element) = column.of.array_element() {
                 let element = Self::plain(match element {
                     ArrayElement::Boolean => ColumnType::Boolean,

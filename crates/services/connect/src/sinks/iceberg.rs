@@ -216,7 +216,9 @@ impl TableSink {
         let unassigned = || format!("partition {} is not assigned to this sink", batch.partition);
         let table = self.tables.get_mut(&batch.partition.topic).ok_or_else(unassigned)?;
         let source_hint = match self.settings.rules.mode {
-            Mode::Upsert => table.source_types.hint(&self.client, batch).await?,
+            Mode::Upsert => {
+                table.source_types.hint(&self.client, batch, self.settings.has_source_times).await?
+            }
             Mode::Append => None,
         };
         let mut waiting = None;

@@ -107,6 +107,17 @@ impl Type {
         matches!(self.id, DATE | TIME | TIMESTAMP)
     }
 
+    /// The name that Debezium's schemas give a `date`, a `timestamp` or a `timestamptz`.
+    pub fn debezium_time_name(self) -> Option<&'static str> {
+        match self.id {
+            DATE => Some("io.debezium.time.Date"),
+            TIMESTAMP if self.unit_us() == 1 => Some("io.debezium.time.MicroTimestamp"),
+            TIMESTAMP => Some("io.debezium.time.Timestamp"),
+            TIMESTAMP_WITH_ZONE => Some("io.debezium.time.ZonedTimestamp"),
+            _ => None,
+        }
+    }
+
     /// The precision and the scale of a `numeric(P,S)`. Returns `None` for a negative scale, for
     /// an unconstrained `numeric` and for other types.
     pub fn precision_and_scale(self) -> Option<(i64, i64)> {

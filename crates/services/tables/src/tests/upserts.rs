@@ -216,12 +216,37 @@ fn invalid_change_records_are_rejected_and_unavailable_values_are_marked() {
 }
 
 #[test]
+fn dates_and_timestamps_get_their_types_on_request() {
+    let columns = [("day", 1082, -1), ("ms", 1114, 3), ("us", 1114, -1), ("zoned", 1184, -1)].map(
+        |(name, id, modifier)| Column {
+            name: name.to_owned(),
+            of: Type { id, modifier },
+            is_key: false,
+        },
+    );
+    let row = json!({ "day": 1, "ms": 2, "us": 2, "zoned": "1970-01-01T00:00:01Z" });
+    let value = json!({ "op": "c", "after": row }).to_string();
+    for (has_times, expected, us) in [
+        (true, ["date", "timestamp", "timestamp", "timestamptz"], [2000, 2]),
+        (false, ["long", "long", "long", "string"], [2, 2]),
+    ] {
+        let hint = Some(Arc::new(TypeHint::of_change_events(&columns, has_times)));
+        let mut table = MemoryTable::new(rules(Mode::Upsert));
+        assert!(
+            table.write([Record { key: Some(key(1).into()), hint, ..record(&value) }]).is_empty()
+        );
+        assert_eq!(["day", "ms", "us", "zoned"].map(|name| table.column_type(name)), expected);
+        assert_eq!(["ms", "us"].map(|name| table.rows()[0][name].clone()), us);
+    }
+}
+
+#[test]
 fn a_numeric_with_a_precision_becomes_a_decimal() {
     // The modifiers of `numeric(10,2)`, `numeric(50,2)` and `numeric`.
     let columns = [("total", 655_366), ("wide", 3_276_806), ("any", -1)].map(|(name, modifier)| {
         Column { name: name.to_owned(), of: Type { id: 1700, modifier }, is_key: false }
     });
-    let hint = Arc::new(TypeHint::of_change_events(&columns));
+    let hint = Arc::new(TypeHint::of_change_events(&columns, false));
     let insert = |id: u64, total: &str| {
         let value = json!({ "op": "c", "after": { "total": total, "wide": "1.00", "any": "1" } });
         let hint = Some(Arc::clone(&hint));

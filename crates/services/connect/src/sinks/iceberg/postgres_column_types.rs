@@ -33,12 +33,13 @@ impl SourceTypes {
         &mut self,
         client: &Client,
         batch: &Batch,
+        has_times: bool,
     ) -> Result<Option<Arc<TypeHint>>, String> {
         let fields = newest_fields(&batch.items);
         let snapshot = batch.items.last().map_or(0, |item| SnapshotMark::of(&item.headers).id);
         if snapshot > self.snapshot || fields.iter().any(|name| !self.fields.contains(name)) {
             let columns = captured_tables::columns(client, batch.partition.topic.as_str()).await?;
-            self.hint = Some(Arc::new(TypeHint::of_change_events(&columns)));
+            self.hint = Some(Arc::new(TypeHint::of_change_events(&columns, has_times)));
             self.fields = fields.into_iter().collect();
             self.snapshot = self.snapshot.max(snapshot);
         }

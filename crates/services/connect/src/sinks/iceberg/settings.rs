@@ -50,6 +50,12 @@ pub(super) const KIND: Kind = Kind {
             about: "how long replaced snapshots and files are kept for running queries, in milliseconds",
         },
         Setting {
+            name: "source.times",
+            default: Some("false"),
+            form: SettingType::Word(&["true", "false"]),
+            about: "whether new columns for the dates and timestamps of a postgres source get those types, instead of numbers and text; for upsert mode",
+        },
+        Setting {
             name: "latest.file",
             default: Some("true"),
             form: SettingType::Word(&["true", "false"]),
@@ -179,6 +185,8 @@ pub(super) struct Settings {
     pub(super) file_bytes_max: i64,
     pub(super) index_bytes_max: usize,
     pub(super) history_ms: i64,
+    /// The setting `sink.source.times`.
+    pub(super) has_source_times: bool,
     pub(super) storage: Storage,
     pub(super) catalog: Option<CatalogSettings>,
 }
@@ -243,6 +251,7 @@ impl Settings {
                 "sink.catalog.client.id",
             ),
             ("sink.partition.column", rules.partitioning.is_some(), "sink.partition"),
+            ("sink.source.times", rules.mode == Mode::Upsert, "sink.mode=upsert"),
             ("sink.index.bytes", rules.mode == Mode::Upsert, "sink.mode=upsert"),
         ] {
             let mut set = pipe.settings.iter().filter(|(_, value)| !value.is_empty());
@@ -263,6 +272,7 @@ impl Settings {
             file_bytes_max: signed("file.bytes"),
             index_bytes_max: usize::try_from(options.number("index.bytes")).unwrap_or(usize::MAX),
             history_ms: signed("history.ms"),
+            has_source_times: options.is("source.times"),
             storage: Storage::new(env, folders, tls.clone(), options).await?,
             catalog: match has_catalog {
                 true => Some(CatalogSettings::new(env, options, tls, from).await?),
