@@ -144,6 +144,11 @@ fn nexmark_views_equal_postgresql_after_kills() {
 }
 
 #[test]
+fn generated_views_equal_their_queries_after_later_events() {
+    run(&keld(), &["test_generated_views"], &[]);
+}
+
+#[test]
 fn columns_have_their_source_types() {
     run(&keld(), &["test_source_types"], &[]);
 }
