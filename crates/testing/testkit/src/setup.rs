@@ -345,6 +345,11 @@ pub fn sql_python() -> Result<PathBuf> {
     python_with("sql-python", "requirements-sql.txt")
 }
 
+/// A Python interpreter with SQLAlchemy and pandas.
+pub fn sqlalchemy_python() -> Result<PathBuf> {
+    python_with("sqlalchemy-python", "requirements-sqlalchemy.txt")
+}
+
 /// The classes of the SQL tests' JDBC program. Debezium's jars include PostgreSQL's driver.
 pub fn sql_jdbc() -> Result<PathBuf> {
     javac("sql-jdbc", &debezium_jars()?, &["SqlJdbc.java"])

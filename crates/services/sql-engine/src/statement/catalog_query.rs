@@ -58,13 +58,49 @@ pub(super) fn parse(source: &Source<'_>) -> Result<ast::Statement> {
         text = text.replace(LISTS_MATERIALIZED_VIEWS, "c.relkind = 'r'");
         text = text.replace("'r' THEN 'table'", "'r' THEN 'materialized view'");
     }
+    if lists_absent_objects(&text) {
+        text = "SELECT 1 AS nothing WHERE false".to_owned();
+    }
     let statement = PARSER.parse(&text)?.pop();
     let mut statement = statement.ok_or_else(|| ErrorKind::Syntax.error("expected one query"))?;
+    clear_column_options(&mut statement);
     let replaced = ast::visit_expressions_mut(&mut statement, |expr| {
         replace_unknown(expr);
         replace_to_regtype(expr).map_or_else(ControlFlow::Break, ControlFlow::Continue)
     });
     replaced.break_value().map_or(Ok(statement), Err)
+}
+
+/// Whether `text` is SQLAlchemy's query for indexes, keys or storage options. Topics have none, and
+/// DataFusion cannot plan these queries.
+fn lists_absent_objects(text: &str) -> bool {
+    text.contains("AS access_method_name")
+        || text.contains("generate_subscripts(pg_catalog.pg_index.indkey")
+}
+
+/// Replaces the subqueries for defaults, sequences and collations in SQLAlchemy's query for columns.
+fn clear_column_options(statement: &mut ast::Statement) {
+    let ast::Statement::Query(query) = statement else { return };
+    let ast::SetExpr::Select(select) = &mut *query.body else { return };
+    let items = select.projection.iter_mut().filter_map(|item| match item {
+        ast::SelectItem::ExprWithAlias { expr, alias } => Some((expr, alias.value.as_str())),
+        _ => None,
+    });
+    let options: Vec<(&mut ast::Expr, &str)> = items
+        .filter(|(_, name)| ["default", "identity_options", "collation"].contains(name))
+        .collect();
+
+    if options.iter().any(|(_, name)| *name == "identity_options") {
+        for (expr, name) in options {
+            *expr = null_text(name);
+        }
+    }
+}
+
+/// A null of the type text. DataFusion refuses two columns that are both named `NULL`.
+fn null_text(name: &str) -> ast::Expr {
+    let text = ast::Expr::value(ast::Value::SingleQuotedString(name.to_owned()));
+    call("nullif", [text.clone(), text])
 }
 
 /// Replaces the calls of psql's verbose listings that the catalog lacks with a null.
@@ -77,9 +113,7 @@ fn replace_unknown(expr: &mut ast::Expr) {
     let lists_options =
         name == "array_to_string" && function.args.to_string().contains("reloptions");
     if lists_options || UNKNOWN_FUNCTIONS.contains(&name) {
-        // DataFusion refuses two columns that are both named `NULL`.
-        let text = ast::Expr::value(ast::Value::SingleQuotedString(name.to_owned()));
-        *expr = call("nullif", [text.clone(), text]);
+        *expr = null_text(name);
     }
 }
 

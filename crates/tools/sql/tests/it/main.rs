@@ -90,6 +90,12 @@ fn postgresql_clients_list_tables_and_run_queries() {
 }
 
 #[test]
+fn sqlalchemy_and_pandas_reflect_a_table() {
+    let python = setup::sqlalchemy_python().expect("Python").display().to_string();
+    run(&keld(), &["test_sqlalchemy"], &[("SQLALCHEMY_PYTHON", python)]);
+}
+
+#[test]
 fn postgresql_clients_act_as_cluster_users() {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let secured = format!("127.0.0.1:{}", free_port().expect("a port"));
