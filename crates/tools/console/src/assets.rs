@@ -71,6 +71,7 @@ pub(crate) static ASSETS: &[Asset] = &assets![
     "links.js" SCRIPT,
     "audit.js" SCRIPT,
     "sql.js" SCRIPT,
+    "sql_catalog.js" SCRIPT,
     "sql_results.js" SCRIPT,
 ];
 

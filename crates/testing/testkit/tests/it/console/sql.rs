@@ -30,6 +30,7 @@ pub(super) fn check(visitor: &mut Visitor, target: &Target<'_>) {
     });
     keld(bootstrap, &["produce", "sql-sales"], &lines.concat());
     results_and_exports(visitor, target);
+    tables_completion_and_history(visitor);
     errors(visitor, target);
     cancel(visitor);
     visitor.go("topics");
@@ -77,6 +78,27 @@ fn results_and_exports(visitor: &mut Visitor, target: &Target<'_>) {
     visitor.see("Every topic is a table");
     let script = "document.querySelector('#main textarea').value";
     assert_eq!(visitor.act("evaluate", json!({ "script": script })), "select 42");
+}
+
+fn tables_completion_and_history(visitor: &mut Visitor) {
+    let typed = |visitor: &mut Visitor| {
+        visitor
+            .act("evaluate", json!({ "script": "document.querySelector('#main textarea').value" }))
+    };
+    run(visitor, "select 7 * 6");
+    visitor.see("1 row in");
+
+    visitor.press("List tables");
+    visitor.press("sql-sales");
+    visitor.act("see", json!({ "text": "cents bigint", "within": "#main .sql-tables" }));
+
+    visitor.fill("SQL statement", r#"select 1 from "sql-sales" order by _"#);
+    visitor.act("key", json!({ "key": "Control+Space" }));
+    visitor.act("press", json!({ "name": "_offset", "within": "#main .sql-editor" }));
+    assert_eq!(typed(visitor), r#"select 1 from "sql-sales" order by _offset"#);
+
+    visitor.choose("History", "select 7 * 6");
+    assert_eq!(typed(visitor), "select 7 * 6");
 }
 
 fn errors(visitor: &mut Visitor, target: &Target<'_>) {
